@@ -74,7 +74,8 @@ impl RebalancePlanner {
                     Some((known, ..)) if spread != *known => spread > *known,
                     // Prefer the fullest giver, then the emptiest taker, then the lowest id.
                     Some((_, g, t)) => {
-                        self.fuller(*giver, *g) || !self.fuller(*g, *giver) && self.fuller(*t, *taker)
+                        self.is_fuller(*giver, *g)
+                            || !self.is_fuller(*g, *giver) && self.is_fuller(*t, *taker)
                     }
                 };
                 if better {
@@ -110,7 +111,7 @@ impl RebalancePlanner {
         lighter >= heavier
     }
 
-    fn fuller(&self, one: usize, other: usize) -> bool {
+    fn is_fuller(&self, one: usize, other: usize) -> bool {
         let (a, b) = (&self.slots[one], &self.slots[other]);
         u128::from(a.copies) * u128::from(b.capacity.max(1))
             > u128::from(b.copies) * u128::from(a.capacity.max(1))

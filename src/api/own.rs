@@ -214,11 +214,11 @@ pub fn ask<T: serde::de::DeserializeOwned>(
     path: &str,
     limit: Duration,
 ) -> Result<T> {
-    tell(folder, config, Method::GET, path, limit)
+    call(folder, config, Method::GET, path, limit)
 }
 
 /// Like [`ask`], with any method.
-pub fn tell<T: serde::de::DeserializeOwned>(
+pub fn call<T: serde::de::DeserializeOwned>(
     folder: &PeerFolder,
     config: &Config,
     method: Method,

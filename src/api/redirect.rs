@@ -1,7 +1,7 @@
 //! Port 80: redirects a host name typed without scheme and port to the page. It serves nothing else.
 
 use crate::http::browsers::without_port;
-use crate::http::encryption::insist;
+use crate::http::encryption::require_https;
 use crate::http::server::{Server, ServerConfig, ServerLimits};
 use crate::http::{full, RemoteAddress, Request, Response, Service};
 use async_trait::async_trait;
@@ -47,7 +47,7 @@ impl Service for Redirect {
         let host = host.as_ref().and_then(|host| host.to_str().ok()).map(without_port);
         let page = host.and_then(|host| HeaderValue::try_from(format!("{host}:{}", self.page_port)).ok());
         head.headers.extend(page.map(|page| (HOST, page)));
-        insist(&head)
+        require_https(&head)
     }
 
     fn failure(&self, error: &Error) -> Response {

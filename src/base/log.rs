@@ -226,15 +226,17 @@ fn stderr_is_journal() -> bool {
 
 /// Whether a character can disguise a line: control characters, bidirectional marks and invisible characters.
 /// Joiners are allowed, because scripts and emoji need them.
-pub fn steers(c: char) -> bool {
+pub fn can_disguise_text(c: char) -> bool {
     let is_hidden = matches!(c, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{feff}');
     c.is_control() || is_hidden || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Escapes the characters in untrusted text that could control the terminal.
 pub fn plain(text: &str) -> Cow<'_, str> {
-    if text.chars().any(steers) {
-        text.chars().flat_map(|c| if steers(c) { c.escape_debug().collect() } else { vec![c] }).collect()
+    if text.chars().any(can_disguise_text) {
+        text.chars()
+            .flat_map(|c| if can_disguise_text(c) { c.escape_debug().collect() } else { vec![c] })
+            .collect()
     } else {
         text.into()
     }
@@ -256,7 +258,7 @@ fn sanitise(message: &str, out: &mut String) {
         match c {
             '\n' => out.push_str("\n    "),
             '\t' => out.push(c),
-            c if steers(c) => {
+            c if can_disguise_text(c) => {
                 let _ = write!(out, "\\u{{{:x}}}", c as u32);
             }
             c => out.push(c),
@@ -477,11 +479,11 @@ mod tests {
 
     #[test]
     fn every_target_in_the_code_is_a_facility() {
-        fn look(folder: &std::path::Path, named: &mut BTreeMap<String, String>) {
+        fn scan(folder: &std::path::Path, named: &mut BTreeMap<String, String>) {
             for entry in std::fs::read_dir(folder).expect("a folder") {
                 let path = entry.expect("an entry").path();
                 if path.is_dir() {
-                    look(&path, named);
+                    scan(&path, named);
                 } else if path.extension().is_some_and(|kind| kind == "rs") {
                     let text = std::fs::read_to_string(&path).expect("a source");
                     let code = text.split("mod tests {").next().unwrap_or_default();
@@ -491,7 +493,7 @@ mod tests {
             }
         }
         let mut named = BTreeMap::new();
-        look(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &mut named);
+        scan(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &mut named);
         assert!(named.len() > 10, "{named:?}");
         // A target without a facility would be treated as a library, and its warnings lost.
         named.retain(|target, _| !facilities().any(|known| known == target));

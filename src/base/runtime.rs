@@ -62,7 +62,7 @@ pub async fn sleep(duration: Duration) {
 }
 
 /// The pause of a periodic job; see [`Timer::approximately`].
-pub async fn doze(duration: Duration) {
+pub async fn sleep_approximately(duration: Duration) {
     Timer::approximately(duration).await;
 }
 

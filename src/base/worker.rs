@@ -39,11 +39,11 @@ pub struct Workers(Mutex<Vec<Weak<Mutex<WorkerStatus>>>>);
 impl Workers {
     /// Runs a worker until the task is dropped, which also takes it off the list.
     pub fn start(&self, worker: impl Worker) -> smol::Task<()> {
-        runtime::spawn(self.enlist(worker))
+        runtime::spawn(self.supervised(worker))
     }
 
     /// Like `start`, but returns a future, for a worker that shares its task with other work.
-    pub fn enlist(&self, worker: impl Worker) -> impl Future<Output = ()> + Send + 'static {
+    pub fn supervised(&self, worker: impl Worker) -> impl Future<Output = ()> + Send + 'static {
         let status = Arc::new(Mutex::new(WorkerStatus { name: worker.name(), ..WorkerStatus::default() }));
         let mut all = self.0.lock();
         all.retain(|status| status.strong_count() > 0);

@@ -185,7 +185,7 @@ impl KeyVisitor for TypeChecker<'_> {
                 shorten_reason(why, &raw)
             ))
         })?;
-        if let Some(doubt) = T::doubt(&checked) {
+        if let Some(doubt) = T::ambiguity(&checked) {
             return Err(Error::invalid(format!("{} is {}: {doubt}", at.path, shown(&raw, T::SECRET))));
         }
         // Write a one-element list as a plain string where a fresh file does.

@@ -117,7 +117,7 @@ impl ConfigReader<'_> {
             Error::invalid(format!("{} is {}: {}", at.path, shown(raw, T::SECRET), shorten_reason(why, raw)))
         })?;
         let value = self.or_default(at, value, default);
-        if let Some(doubt) = T::doubt(raw) {
+        if let Some(doubt) = T::ambiguity(raw) {
             let taken = value.to_json(false);
             self.warnings.push(format!(
                 "{} is {}, which is read as {taken}: {doubt}",

@@ -44,7 +44,7 @@ pub(super) trait Setting: Clone + PartialEq {
     }
     /// Explains why a value that [`Setting::parse`] accepts is ambiguous. This is a warning when a file is
     /// loaded, and an error in `config set`.
-    fn doubt(_value: &Value) -> Option<String> {
+    fn ambiguity(_value: &Value) -> Option<String> {
         None
     }
     /// Writes it as JSON. `list`: a list stays a list, even with one element.
@@ -455,7 +455,7 @@ impl Setting for ByteSize {
                 .map_or_else(|| expected("a size like \"10GB\", \"512MiB\" or a number of bytes"), Ok),
         }
     }
-    fn doubt(value: &Value) -> Option<String> {
+    fn ambiguity(value: &Value) -> Option<String> {
         if Self::parse(value) == Ok(ByteSize(0)) {
             return Some("it is ambiguous: remove the key for the default, or give a size".into());
         }
@@ -498,8 +498,8 @@ impl Setting for StorageLimit {
             _ => ByteSize::parse(value).map(StorageLimit::Limited),
         }
     }
-    fn doubt(value: &Value) -> Option<String> {
-        (value.as_str() != Some(Self::DISK)).then(|| ByteSize::doubt(value))?
+    fn ambiguity(value: &Value) -> Option<String> {
+        (value.as_str() != Some(Self::DISK)).then(|| ByteSize::ambiguity(value))?
     }
     fn to_json(&self, list: bool) -> Value {
         match self {

@@ -171,16 +171,16 @@ fn in_order(tree: Value) -> Value {
             insert(&mut ordered, &key.path, value.clone());
         }
     }
-    rest(&mut ordered, tree);
+    add_missing(&mut ordered, tree);
     ordered
 }
 
 /// Adds what is in `from` and not in `to`.
-fn rest(to: &mut Value, from: Value) {
+fn add_missing(to: &mut Value, from: Value) {
     let (Value::Object(to), Value::Object(from)) = (to, from) else { return };
     for (name, value) in from {
         match to.get_mut(&name) {
-            Some(there) => rest(there, value),
+            Some(there) => add_missing(there, value),
             None => drop(to.insert(name, value)),
         }
     }

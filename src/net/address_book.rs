@@ -57,7 +57,7 @@ fn select(
 
 impl AddressBook {
     /// Replaces a peer's configured addresses. Returns whether they changed.
-    pub(super) fn tell(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) -> bool {
+    pub(super) fn set_addresses(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) -> bool {
         let addresses = clean(addresses);
         let entry = self.entries.entry(peer).or_default();
         let changed = entry.told != addresses;
@@ -119,12 +119,13 @@ mod tests {
     fn told_and_learned_addresses_are_merged_and_bounded() {
         let mut book = AddressBook::default();
         let peer = PeerId::random();
-        assert!(book.tell(peer, vec![address("/ip4/10.0.0.1/tcp/9096"), address("/ip4/0.0.0.0/tcp/9096")]));
-        assert!(!book.tell(peer, vec![address(&format!("/ip4/10.0.0.1/tcp/9096/p2p/{peer}"))]));
+        assert!(book
+            .set_addresses(peer, vec![address("/ip4/10.0.0.1/tcp/9096"), address("/ip4/0.0.0.0/tcp/9096")]));
+        assert!(!book.set_addresses(peer, vec![address(&format!("/ip4/10.0.0.1/tcp/9096/p2p/{peer}"))]));
         assert!(book.learn(peer, vec![address("/ip4/10.0.0.2/tcp/9096"), address("/ip4/10.0.0.1/tcp/9096")]));
         assert_eq!(book.of(&peer), [address("/ip4/10.0.0.1/tcp/9096"), address("/ip4/10.0.0.2/tcp/9096")]);
         assert!(!book.learn(peer, vec![address("/ip4/10.0.0.2/udp/9096/quic-v1")]));
-        assert!(book.tell(peer, vec![]));
+        assert!(book.set_addresses(peer, vec![]));
         assert_eq!(book.of(&peer).len(), 2, "what was learned stays");
 
         let many = (1..100).map(|n| address(&format!("/ip4/10.0.1.{n}/tcp/1"))).collect();
@@ -138,7 +139,7 @@ mod tests {
         let first = PeerId::random();
         let kept = PeerId::random();
         book.learn(first, vec![address("/ip4/10.0.0.1/tcp/1")]);
-        book.tell(kept, vec![address("/ip4/10.0.0.2/tcp/1")]);
+        book.set_addresses(kept, vec![address("/ip4/10.0.0.2/tcp/1")]);
         for _ in 0..LEARNED_PEERS {
             book.learn(PeerId::random(), vec![address("/ip4/10.0.0.3/tcp/1")]);
         }

@@ -17,7 +17,7 @@ const PENDING_INCOMING: u32 = 64;
 /// How often a connection is pinged, so that a peer without power is noticed.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// A live peer answers a ping at least this often.
-pub(super) const QUIET: Duration = Duration::from_secs(8);
+pub(super) const MAX_PING_GAP: Duration = Duration::from_secs(8);
 /// Longer than the interval, because bulk data on a slow line delays pings.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection is closed after this many consecutive failed pings.

@@ -101,12 +101,12 @@ fn inner(error: &io::Error) -> Option<&HandshakeError> {
 }
 
 /// Names the dialled peer for a message.
-fn whom(peer: Option<PeerId>) -> String {
+fn peer_label(peer: Option<PeerId>) -> String {
     peer.map_or_else(|| "the peer".to_owned(), |peer| format!("peer {peer}"))
 }
 
 pub(super) fn dial(peer: Option<PeerId>, error: &DialError) -> Error {
-    let whom = whom(peer);
+    let whom = peer_label(peer);
     match error {
         DialError::Transport(attempts) => attempts_failed(&whom, attempts),
         DialError::NoAddresses => no_addresses(peer),
@@ -132,14 +132,14 @@ pub(super) fn dial(peer: Option<PeerId>, error: &DialError) -> Error {
 }
 
 pub(super) fn unreached(peer: PeerId, at: &Multiaddr, found: &HandshakeError) -> Error {
-    Error::new(kind(found), format!("cannot reach {} at {at}: {}", whom(Some(peer)), failure(found)))
+    Error::new(kind(found), format!("cannot reach {} at {at}: {}", peer_label(Some(peer)), failure(found)))
 }
 
 /// The error for a peer without known addresses.
 pub(super) fn no_addresses(peer: Option<PeerId>) -> Error {
     Error::unavailable(format!(
         "cannot reach {}: no address is known; give one that ends in /p2p/<peer id>",
-        whom(peer)
+        peer_label(peer)
     ))
 }
 

@@ -103,7 +103,7 @@ impl Redialer {
     }
 
     /// Something makes success likely: forget the failures and, if waiting, dial now.
-    pub(super) fn nudge(&mut self, peer: &PeerId, now: Instant) {
+    pub(super) fn reset_backoff(&mut self, peer: &PeerId, now: Instant) {
         if let Some(target) = self.targets.get_mut(peer) {
             target.pause.reset();
             if target.due.is_some() {
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(redialer.failed(&a, later, 0.0, "refused"), None, "told once");
         assert_eq!(redialer.next_due(), Some(later + FIRST_PAUSE * 2));
 
-        redialer.nudge(&a, later);
+        redialer.reset_backoff(&a, later);
         assert_eq!(redialer.take_due(later), [a]);
         redialer.failed(&a, later, 0.0, "timeout");
         assert_eq!(redialer.next_due(), Some(later + FIRST_PAUSE), "a nudge forgets the failures");

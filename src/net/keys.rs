@@ -162,7 +162,7 @@ impl HostKeys {
     }
 
     /// Registers a host to be notified of key changes.
-    pub(super) fn tell(&self, host: &Arc<Shared>) {
+    pub(super) fn subscribe(&self, host: &Arc<Shared>) {
         let mut hosts = self.inner.hosts.write();
         hosts.retain(|known| known.strong_count() > 0);
         hosts.push(Arc::downgrade(host));

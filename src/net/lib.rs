@@ -211,7 +211,7 @@ impl Host {
         }
 
         let (shared, wakeups) = Shared::new();
-        config.keys.tell(&shared);
+        config.keys.subscribe(&shared);
         if let Some(backlog) = &backlog {
             backlog.host.get_or_init(|| Arc::downgrade(&shared));
         }
@@ -268,7 +268,7 @@ impl Host {
 
     /// Remembers (replaces) dialable addresses of a peer; used by [`Host::open`] and reconnection.
     pub fn set_addresses(&self, peer: PeerId, addresses: Vec<Multiaddr>) {
-        self.inner.shared.tell(peer, addresses);
+        self.inner.shared.set_addresses(peer, addresses);
     }
 
     /// Records a peer's addresses as reported by a third party. A peer that must stay connected is redialled
@@ -376,7 +376,8 @@ impl Host {
     /// Whether the peer is connected and responsive. A connection lingers for a while after its cable is
     /// pulled.
     pub fn answers(&self, peer: &PeerId) -> bool {
-        self.is_connected(peer) && self.last_heard(peer).is_some_and(|at| at.elapsed() < behaviour::QUIET)
+        self.is_connected(peer)
+            && self.last_heard(peer).is_some_and(|at| at.elapsed() < behaviour::MAX_PING_GAP)
     }
 
     pub fn disconnect(&self, peer: PeerId) {

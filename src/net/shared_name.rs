@@ -23,15 +23,15 @@ const ADVERTS: &str = "_pinfold-name._tcp.local.";
 /// Most adverts that are remembered.
 const MAX_ADVERTS: usize = 256;
 /// Shortest time between two queries for all adverts. A responder repeats a record at most once a second.
-const REFRESH: Duration = Duration::from_millis(1_800);
+const MIN_QUERY_INTERVAL: Duration = Duration::from_millis(1_800);
 /// An advert that was heard within this time is from a machine that is running.
-const FRESH: Duration = Duration::from_secs(4);
+const FRESH_FOR: Duration = Duration::from_secs(4);
 /// An advert that answers no query for this long is forgotten.
-const FORGET: Duration = Duration::from_secs(10);
+const FORGET_AFTER: Duration = Duration::from_secs(10);
 /// Conflicts in a row that a hand-over can explain.
 const HAND_OVER_CONFLICTS: u32 = 3;
 /// Delay before retrying a name that another device answers. That device may be a board about to give it up.
-const RETRY: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Seconds between the announcements of a name. Each is sent twice, which makes the eight that RFC 6762,
 /// section 8.3, allows.
 const ANNOUNCE_AFTER: [u64; 3] = [4, 8, 16];
@@ -116,7 +116,7 @@ impl Adverts {
 
     /// Asks every machine to repeat its advert. Returns false if the last query was too recent.
     pub fn refresh(&mut self) -> Result<bool> {
-        if self.refreshed.elapsed() < REFRESH {
+        if self.refreshed.elapsed() < MIN_QUERY_INTERVAL {
             return Ok(false);
         }
         self.take_events();
@@ -143,7 +143,7 @@ impl Adverts {
                 _ => {}
             }
         }
-        self.heard.retain(|_, heard| heard.called.is_none_or(|called| called.elapsed() < FORGET));
+        self.heard.retain(|_, heard| heard.called.is_none_or(|called| called.elapsed() < FORGET_AFTER));
     }
 
     /// The adverts that have been heard. Without a refresh, those of a board that lost power linger for about
@@ -155,7 +155,7 @@ impl Adverts {
 
     /// Whether a board was heard just now.
     pub fn is_fresh(&self, peer: &PeerId) -> bool {
-        self.heard.values().any(|heard| heard.advert.peer == *peer && heard.at.elapsed() < FRESH)
+        self.heard.values().any(|heard| heard.advert.peer == *peer && heard.at.elapsed() < FRESH_FOR)
     }
 }
 
@@ -207,7 +207,7 @@ impl NameLease {
         }
         let Some(label) = label else { return Ok(()) };
         let Some(attempt) = &mut self.attempt else {
-            if !self.is_taken() || self.last_conflict.elapsed() >= RETRY {
+            if !self.is_taken() || self.last_conflict.elapsed() >= RETRY_DELAY {
                 self.attempt = Some(self.probe(label).map_err(failed)?);
             }
             return Ok(());

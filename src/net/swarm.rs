@@ -121,9 +121,9 @@ impl Shared {
     }
 
     /// Replaces the addresses of a peer.
-    pub(super) fn tell(&self, peer: PeerId, addresses: Vec<Multiaddr>) {
+    pub(super) fn set_addresses(&self, peer: PeerId, addresses: Vec<Multiaddr>) {
         let mut state = self.lock();
-        if state.book.tell(peer, addresses) {
+        if state.book.set_addresses(peer, addresses) {
             state.nudged.insert(peer);
             drop(state);
             self.notify();
@@ -387,7 +387,7 @@ impl SwarmTask {
             state.heard.retain(|peer, _| peers.contains(peer) || state.peers.contains_key(peer));
         }
         for peer in nudged {
-            self.dials.redialer.nudge(&peer, now);
+            self.dials.redialer.reset_backoff(&peer, now);
         }
         for peer in dropped {
             let _ = self.swarm.disconnect_peer_id(peer);
@@ -403,7 +403,7 @@ impl SwarmTask {
             return;
         }
         if self.shared.lock().book.learn(peer, addresses.clone()) {
-            self.dials.redialer.nudge(&peer, Instant::now());
+            self.dials.redialer.reset_backoff(&peer, Instant::now());
         }
         self.shared.emit(&HostEvent::Discovered(peer, addresses));
     }

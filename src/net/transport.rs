@@ -469,7 +469,7 @@ impl Listener {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     match self.socket.poll_readable(cx) {
                         Poll::Ready(Ok(())) => {}
-                        Poll::Ready(Err(error)) => return self.rest(error),
+                        Poll::Ready(Err(error)) => return self.pause_after(error),
                         Poll::Pending => return Poll::Pending,
                     }
                 }
@@ -480,7 +480,7 @@ impl Listener {
                             | io::ErrorKind::ConnectionAborted
                             | io::ErrorKind::ConnectionReset
                     ) => {}
-                Err(error) => return self.rest(error),
+                Err(error) => return self.pause_after(error),
             }
         }
     }
@@ -497,7 +497,7 @@ impl Listener {
     }
 
     /// Reports the error and leaves the socket alone for a moment, else the loop would spin.
-    fn rest(&mut self, error: io::Error) -> Poll<Event> {
+    fn pause_after(&mut self, error: io::Error) -> Poll<Event> {
         self.pause = Some(Timer::after(ACCEPT_PAUSE));
         Poll::Ready(TransportEvent::ListenerError { listener_id: self.id, error })
     }

@@ -350,7 +350,7 @@ impl Driver {
                 }
             }
             Input::TellCommits => {
-                if self.owes_news() {
+                if self.has_unsent_commit() {
                     self.node.raft.bcast_append();
                     // Record it as sent even if there was no follower to send it to.
                     let committed = self.node.raft.raft_log.committed;

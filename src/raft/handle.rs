@@ -235,7 +235,7 @@ impl Consensus {
 
     /// A progress counter for the watchdog: if it stops, the driver is hung, for example on the disk. Calling
     /// this while the driver is idle counts as progress.
-    pub fn beats(&self) -> u64 {
+    pub fn progress_counter(&self) -> u64 {
         let shared = &self.inner.shared;
         let idle = u64::from(shared.waiting.load(Ordering::Relaxed));
         shared.beats.fetch_add(idle, Ordering::Relaxed) + idle

@@ -89,7 +89,7 @@ impl PresenceMonitor {
 
     /// Whether to send heartbeats on the driver's behalf: it has missed more than half of its ticks since the
     /// last check, but is not considered dead yet. `ticks` is the total that it has processed.
-    pub fn look(&mut self, ticks: u64) -> bool {
+    pub fn is_driver_late(&mut self, ticks: u64) -> bool {
         let taken = ticks.saturating_sub(self.ticks);
         self.silent = if taken == 0 { self.silent.saturating_add(1) } else { 0 };
         self.ticks = ticks;
@@ -118,12 +118,12 @@ mod tests {
     #[test]
     fn a_late_driver_is_spoken_for_until_it_is_taken_for_dead() {
         let mut watch = PresenceMonitor::new(4, Duration::from_secs(2));
-        assert!(!watch.look(4) && !watch.look(7), "in time, or nearly");
-        assert!(watch.look(8), "late");
+        assert!(!watch.is_driver_late(4) && !watch.is_driver_late(7), "in time, or nearly");
+        assert!(watch.is_driver_late(8), "late");
         // After ten seconds the driver is considered dead.
-        assert_eq!([8; 6].map(|ticks| watch.look(ticks)), [true, true, true, true, false, false]);
-        assert!(watch.look(9), "it comes on, however slowly");
-        assert!(!watch.look(13), "in time again");
+        assert_eq!([8; 6].map(|ticks| watch.is_driver_late(ticks)), [true, true, true, true, false, false]);
+        assert!(watch.is_driver_late(9), "it comes on, however slowly");
+        assert!(!watch.is_driver_late(13), "in time again");
     }
 
     #[test]

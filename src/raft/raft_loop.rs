@@ -104,10 +104,10 @@ impl RaftLoop {
         loop {
             // On an idle board several ticks pass at once.
             let ticks = if self.more { 1 } else { self.driver.quiet_ticks() };
-            let owes_news = !self.more && self.driver.owes_news();
-            self.wait(ticks, owes_news).await;
+            let has_unsent_commit = !self.more && self.driver.has_unsent_commit();
+            self.wait(ticks, has_unsent_commit).await;
             let Some(mut items) = self.inbox.take() else { return Ok(None) };
-            if owes_news && items.is_empty() {
+            if has_unsent_commit && items.is_empty() {
                 items.push(InboxItem::Input(Input::TellCommits));
             }
             if let Some(stopped) = runtime::in_place(|| self.work(ticks, items))? {
@@ -117,12 +117,12 @@ impl RaftLoop {
     }
 
     /// Waits for input, at most until `ticks` ticks are due.
-    async fn wait(&mut self, ticks: u32, owes_news: bool) {
+    async fn wait(&mut self, ticks: u32, has_unsent_commit: bool) {
         if self.more {
             return smol::future::yield_now().await;
         }
         let mut until = self.next_tick + self.tick * (ticks - 1);
-        if owes_news {
+        if has_unsent_commit {
             until = until.min(Instant::now() + COMMIT_NOTICE_DELAY);
         } else if let Some((_, overdue)) = self.quiescence.filter(|_| !self.driver.leads()) {
             // The leader's heartbeat wakes us anyway.
@@ -242,7 +242,7 @@ pub(super) async fn announce_presence(
         shared.until_active().await;
         runtime::sleep(heartbeat).await;
         let Some(inner) = inner.upgrade().filter(|_| shared.ended().is_none()) else { return };
-        let late = watch.look(shared.ticks.load(Ordering::Relaxed));
+        let late = watch.is_driver_late(shared.ticks.load(Ordering::Relaxed));
         if late && !shared.waiting.load(Ordering::Relaxed) {
             let members = shared.members();
             shared.presence().say((inner.cluster_id, inner.raft_id), members.iter(), |to, frame| {

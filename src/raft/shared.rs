@@ -29,7 +29,7 @@ struct Subscriber {
 
 impl Subscriber {
     /// Sends the events, and returns whether the subscriber is still listening.
-    fn tell(&mut self, events: &[Event]) -> bool {
+    fn send(&mut self, events: &[Event]) -> bool {
         if self.lost && !self.offer(Event::Replaced) {
             return !self.events.is_closed();
         }
@@ -190,12 +190,12 @@ impl Shared {
     }
 
     pub(super) fn emit(&self, events: Vec<Event>) {
-        self.subscribers.lock().retain_mut(|s| s.tell(&events));
+        self.subscribers.lock().retain_mut(|s| s.send(&events));
     }
 
     /// Sends [`Event::Replaced`] to subscribers that lost events and have room again.
     pub(super) fn remind(&self) {
-        self.subscribers.lock().retain_mut(|s| s.tell(&[]));
+        self.subscribers.lock().retain_mut(|s| s.send(&[]));
     }
 }
 

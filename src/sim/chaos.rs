@@ -165,7 +165,7 @@ impl ChaosRun {
         Ok(())
     }
 
-    fn whom(&self, whom: EventTarget) -> Option<Peer> {
+    fn resolve_target(&self, whom: EventTarget) -> Option<Peer> {
         match whom {
             EventTarget::Peer(peer) => Some(peer).filter(|p| self.sim.nodes.contains_key(p)),
             EventTarget::Leader => self.sim.leader(),
@@ -190,13 +190,13 @@ impl ChaosRun {
                 count.count("bad network", u64::from(*faults != NetworkFaults::default()));
             }
             EventKind::Crash(whom) => {
-                if let Some(peer) = self.whom(*whom).filter(|p| self.sim.is_up(*p)) {
+                if let Some(peer) = self.resolve_target(*whom).filter(|p| self.sim.is_up(*p)) {
                     self.sim.crash(peer);
                     self.report.count("crash", 1);
                 }
             }
             EventKind::CrashMid(whom) => {
-                if let Some(peer) = self.whom(*whom) {
+                if let Some(peer) = self.resolve_target(*whom) {
                     if let Some(node) = self.sim.nodes.get_mut(&peer).filter(|n| n.driver.is_some()) {
                         node.doomed = true;
                     }
@@ -205,7 +205,7 @@ impl ChaosRun {
             EventKind::Restart(peer) => self.restart(*peer)?,
             EventKind::RestartAll => self.restart_all()?,
             EventKind::Pause(whom, long) => {
-                if let Some(peer) = self.whom(*whom).filter(|p| self.sim.is_up(*p)) {
+                if let Some(peer) = self.resolve_target(*whom).filter(|p| self.sim.is_up(*p)) {
                     self.sim.pause(peer, *long);
                     self.report.count("pause", 1);
                 }
@@ -229,13 +229,13 @@ impl ChaosRun {
                 count.count("split", 1);
             }
             EventKind::Isolate(whom) => {
-                if let Some(peer) = self.whom(*whom) {
+                if let Some(peer) = self.resolve_target(*whom) {
                     self.sim.isolate(peer);
                     self.report.count("isolate", 1);
                 }
             }
             EventKind::Mute(whom) => {
-                if let Some(peer) = self.whom(*whom) {
+                if let Some(peer) = self.resolve_target(*whom) {
                     self.sim.peers().into_iter().for_each(|other| self.sim.network.cut(peer, other));
                     self.report.count("mute", 1);
                 }
@@ -258,7 +258,7 @@ impl ChaosRun {
                 sim.nodes.get_mut(peer).into_iter().for_each(|n| n.disk = disk);
             }
             EventKind::BreakDisk(whom, wrote) => {
-                if let Some(peer) = self.whom(*whom) {
+                if let Some(peer) = self.resolve_target(*whom) {
                     let trouble = if *wrote { DiskFaults::FailsLate } else { DiskFaults::Fails };
                     self.sim.trouble_disk(peer, trouble);
                     self.report.count(if *wrote { "disk error that wrote" } else { "broken disk" }, 1);
@@ -279,7 +279,7 @@ impl ChaosRun {
             EventKind::Remove(peer, at) => self.remove(*peer, *at),
             EventKind::Join(peer) => self.join(*peer)?,
             EventKind::HandOver(whom) => {
-                if let Some(peer) = self.whom(*whom).filter(|p| self.sim.is_up(*p)) {
+                if let Some(peer) = self.resolve_target(*whom).filter(|p| self.sim.is_up(*p)) {
                     self.sim.ask(peer, Request::HandOver, REQUEST_TICKS);
                     self.report.count("leadership handed over", 1);
                 }

@@ -405,7 +405,7 @@ impl Sim {
     }
 
     /// Sends a reply back to the contacted peer.
-    pub(super) fn tell(&mut self, from: Peer, told: ReplyInFlight) {
+    pub(super) fn send_reply(&mut self, from: Peer, told: ReplyInFlight) {
         let to = told.asked_at;
         let latency = if from == to { Some(0) } else { self.network.takes(from, to) };
         if let Some(latency) = latency.filter(|_| self.network.is_open(from, to)) {
@@ -414,7 +414,7 @@ impl Sim {
     }
 
     /// Handles a reply that arrives at the contacted peer.
-    pub(super) fn told(&mut self, from: Peer, told: ReplyInFlight) -> Result<(), super::Violation> {
+    pub(super) fn receive_reply(&mut self, from: Peer, told: ReplyInFlight) -> Result<(), super::Violation> {
         let ReplyInFlight { ticket, attempt, result, reading, .. } = told;
         let (now, pause) = (self.ms, self.ms + RETRY_DELAY);
         let Some(open) = self.client.open.get_mut(&ticket).filter(|o| o.attempt == attempt && o.waits) else {

@@ -95,7 +95,7 @@ pub(super) struct SimNode {
     pub(super) work: VecDeque<PendingIo>,
     pub(super) flushing: bool,
     /// Whether a `TellCommits` input is scheduled.
-    pub(super) has_news: bool,
+    pub(super) is_commit_notice_pending: bool,
     /// It is paused until this time.
     pub(super) paused: u64,
     /// Milliseconds between its ticks.
@@ -262,7 +262,7 @@ impl Sim {
             busy: false,
             work: VecDeque::new(),
             flushing: false,
-            has_news: false,
+            is_commit_notice_pending: false,
             paused: 0,
             every: old.as_ref().map_or(TICK, |n| n.every),
             clock: old.as_ref().map_or(0, |n| n.clock),
@@ -511,9 +511,9 @@ impl Sim {
                 }
                 Ok(())
             }
-            InFlight::News { peer, life } => {
+            InFlight::CommitNotice { peer, life } => {
                 let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.life == life) else { return Ok(()) };
-                node.has_news = false;
+                node.is_commit_notice_pending = false;
                 self.drive(peer, Some(Input::TellCommits))
             }
             InFlight::Flushed { peer, life } => {
@@ -532,7 +532,7 @@ impl Sim {
             InFlight::Ask { ticket, attempt, from, to, request } => {
                 self.asked(ticket, attempt, from, to, &request)
             }
-            InFlight::Told { from, told } => self.told(from, told),
+            InFlight::Told { from, told } => self.receive_reply(from, told),
             InFlight::Again { ticket, attempt } => self.again(ticket, attempt),
         }
     }

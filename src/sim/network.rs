@@ -80,7 +80,7 @@ pub(super) enum InFlight {
         life: u64,
     },
     /// A new commit index has waited long enough for entries to carry it.
-    News {
+    CommitNotice {
         peer: Peer,
         life: u64,
     },

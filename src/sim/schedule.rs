@@ -107,7 +107,7 @@ pub struct Event {
 pub const EPOCH: i64 = 1_000_000;
 
 /// Picks the target of a fault, with a bias towards the leader, where it has the most impact.
-fn whom(rng: &mut Rng, peers: u64) -> EventTarget {
+fn pick_target(rng: &mut Rng, peers: u64) -> EventTarget {
     if rng.chance(35) {
         EventTarget::Leader
     } else {
@@ -217,22 +217,22 @@ fn draw_fault(kind: &str, rng: &mut Rng, peers: u64) -> EventKind {
                 break_snapshot: rng.below(50),
             }
         }),
-        "crash" => EventKind::Crash(whom(rng, peers)),
-        "crash in a turn" => EventKind::CrashMid(whom(rng, peers)),
+        "crash" => EventKind::Crash(pick_target(rng, peers)),
+        "crash in a turn" => EventKind::CrashMid(pick_target(rng, peers)),
         "restart" => EventKind::RestartAll,
-        "pause" => EventKind::Pause(whom(rng, peers), TICK * rng.between((1, 120))),
+        "pause" => EventKind::Pause(pick_target(rng, peers), TICK * rng.between((1, 120))),
         "cut one way" => EventKind::CutOneWay(peer, other),
         "cut" => EventKind::Cut(peer, other),
         "split" => EventKind::Split(rng.below(1 << peers)),
-        "isolate" => EventKind::Isolate(whom(rng, peers)),
-        "mute" => EventKind::Mute(whom(rng, peers)),
+        "isolate" => EventKind::Isolate(pick_target(rng, peers)),
+        "mute" => EventKind::Mute(pick_target(rng, peers)),
         "heal" => EventKind::Heal,
         "slow disk" => match rng.below(3) {
             0 => EventKind::QuickDisk(peer),
             _ => EventKind::SlowDisk(peer, rng.between((2, 40))),
         },
-        "broken disk" => EventKind::BreakDisk(whom(rng, peers), false),
-        "disk error that wrote" => EventKind::BreakDisk(whom(rng, peers), true),
+        "broken disk" => EventKind::BreakDisk(pick_target(rng, peers), false),
+        "disk error that wrote" => EventKind::BreakDisk(pick_target(rng, peers), true),
         "full disk, refused" => match rng.below(3) {
             0 => EventKind::Room(peer),
             _ => EventKind::FillDisk(peer, false),
@@ -241,7 +241,7 @@ fn draw_fault(kind: &str, rng: &mut Rng, peers: u64) -> EventKind {
         "wipe" => EventKind::Wipe(peer),
         "removal" => EventKind::Remove(peer, other),
         "join" => EventKind::Join(peer),
-        "leadership handed over" => EventKind::HandOver(whom(rng, peers)),
+        "leadership handed over" => EventKind::HandOver(pick_target(rng, peers)),
         "skewed ticks" => EventKind::Skew(peer, rng.between((TICK / 2, 3 * TICK))),
         "clock jump" => EventKind::Clock(peer, rng.below(7_200) as i64 - 3_600),
         "clock at 1970" => EventKind::Clock(peer, -EPOCH),

@@ -114,11 +114,11 @@ impl Sim {
             None => Ok(()),
         };
         self.checks = checks;
-        if let Some(node) = self.nodes.get_mut(&peer).filter(|node| !node.has_news) {
-            node.has_news = node.driver.as_ref().is_some_and(Driver::owes_news);
-            if node.has_news {
+        if let Some(node) = self.nodes.get_mut(&peer).filter(|node| !node.is_commit_notice_pending) {
+            node.is_commit_notice_pending = node.driver.as_ref().is_some_and(Driver::has_unsent_commit);
+            if node.is_commit_notice_pending {
                 let wait = COMMIT_NOTICE_DELAY.as_millis() as u64;
-                self.network.launch(self.ms + wait, InFlight::News { peer, life: node.life });
+                self.network.launch(self.ms + wait, InFlight::CommitNotice { peer, life: node.life });
             }
         }
         if let Some(status) = self.status(peer) {
@@ -149,7 +149,7 @@ impl Sim {
                 let flight = InFlight::Flushed { peer, life: node.life };
                 self.network.launch(now + takes.max(1), flight);
             }
-            Effect::Told(all) => all.into_iter().for_each(|told| self.tell(peer, told)),
+            Effect::Told(all) => all.into_iter().for_each(|told| self.send_reply(peer, told)),
             Effect::Step(presence) => {
                 if let Some(node) = self.nodes.get_mut(&peer) {
                     node.presence = presence;
@@ -167,7 +167,7 @@ impl Sim {
         let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.paused <= now) else { return };
         node.elapsed_ticks += 1;
         let Some(driver) = &node.driver else { return };
-        if !node.elapsed_ticks.is_multiple_of(HEARTBEAT) || !node.watch.look(node.ticks) {
+        if !node.elapsed_ticks.is_multiple_of(HEARTBEAT) || !node.watch.is_driver_late(node.ticks) {
             return;
         }
         let mut sent = Vec::new();
@@ -219,7 +219,7 @@ impl SimNode {
         self.inbox.clear();
         self.work.clear();
         (self.tick_due, self.busy, self.flushing, self.doomed) = (false, false, false, false);
-        (self.more, self.presence, self.has_news) = (false, Presence::default(), false);
+        (self.more, self.presence, self.is_commit_notice_pending) = (false, Presence::default(), false);
         self.paused = 0;
     }
 

@@ -13,15 +13,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The longest that a finished pin waits to share a flush with queued pins.
-const PINS_GATHER: Duration = Duration::from_millis(500);
+const MAX_PIN_DELAY: Duration = Duration::from_millis(500);
 const PINS_POLL: Duration = Duration::from_millis(10);
 /// Unpins are batched for longer while more keep arriving: they are not urgent, and a commit rewrites pages
 /// all over the pin table.
-const UNPINS_GATHER: Duration = Duration::from_secs(5);
+const MAX_UNPIN_DELAY: Duration = Duration::from_secs(5);
 const UNPINS_PAUSE: Duration = Duration::from_millis(100);
 /// Records wait as long as changes of content do in Raft, so that one flush serves both. Losing them only
 /// repeats the work.
-const RECORDS_GATHER: Duration = Duration::from_secs(60);
+const MAX_RECORD_DELAY: Duration = Duration::from_secs(60);
 const RECORDS_PAUSE: Duration = Duration::from_secs(5);
 const RECORDS_POLL: Duration = Duration::from_millis(250);
 
@@ -52,8 +52,8 @@ impl Inner {
         loop {
             let has_grown = std::mem::replace(&mut count, self.staged(op).jobs.lock().len()) != count;
             let (expects_more, longest, pause) = match op {
-                Op::Pin => (self.queue.lock().waiting_pins() > 0, PINS_GATHER, PINS_POLL),
-                Op::Unpin => (has_grown, UNPINS_GATHER, UNPINS_PAUSE),
+                Op::Pin => (self.queue.lock().waiting_pins() > 0, MAX_PIN_DELAY, PINS_POLL),
+                Op::Unpin => (has_grown, MAX_UNPIN_DELAY, UNPINS_PAUSE),
             };
             if !expects_more || began.elapsed() >= longest {
                 return;
@@ -94,7 +94,7 @@ impl Worker for RecordFlush {
     async fn wait(&mut self, _last: Option<Round>) {
         worker::next_event(&self.changed).await;
         let (first, mut latest) = (Instant::now(), Instant::now());
-        while latest.elapsed() < RECORDS_PAUSE && first.elapsed() < RECORDS_GATHER {
+        while latest.elapsed() < RECORDS_PAUSE && first.elapsed() < MAX_RECORD_DELAY {
             runtime::sleep(RECORDS_POLL).await;
             if self.changed.try_recv().is_ok() {
                 latest = Instant::now();

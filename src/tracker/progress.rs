@@ -63,7 +63,7 @@ impl Tracker {
 
     /// The status of a CID as this peer remembers it, without asking IPFS, and the blocks that a running pin
     /// has reached: cheap enough to be asked twice a second.
-    pub fn glance(&self, cid: &Cid) -> Result<(StatusRow, u64)> {
+    pub fn cached_status(&self, cid: &Cid) -> Result<(StatusRow, u64)> {
         let key = cid::key(cid);
         let blocks = self.inner.progress_table.read(&key);
         Ok((self.inner.row_of(key)?.0, blocks))

@@ -139,7 +139,7 @@ pub struct JobQueue {
     /// When each call that may still take effect was abandoned; at most [`MAX_QUEUED`].
     given_up: HashMap<Key, u64>,
     /// Settling jobs by the time of their next recheck; may contain stale entries.
-    looks: BTreeSet<(u64, Key, u64)>,
+    rechecks: BTreeSet<(u64, Key, u64)>,
     next_ticket: u64,
     counts: JobCounts,
     /// Pins handed out so far, for [`RETRY_SHARE`].
@@ -212,7 +212,7 @@ impl JobQueue {
             retries: BTreeSet::new(),
             due: HashMap::new(),
             given_up: HashMap::new(),
-            looks: BTreeSet::new(),
+            rechecks: BTreeSet::new(),
             next_ticket: 1,
             counts: JobCounts::default(),
             handed_out: 0,
@@ -425,14 +425,14 @@ impl JobQueue {
             self.counts.remove(p);
             (p.running, p.parked, p.settling) = (false, false, true);
         }
-        self.looks.insert((at, job.key.clone(), job.ticket));
+        self.rechecks.insert((at, job.key.clone(), job.ticket));
         JobOutcome::Settles(at)
     }
 
     /// The next settling job that is due for a recheck.
-    pub fn look(&mut self, now: u64) -> Option<Job> {
-        while self.looks.first().is_some_and(|(at, ..)| *at <= now) {
-            let (_, key, ticket) = self.looks.pop_first()?;
+    pub fn next_recheck(&mut self, now: u64) -> Option<Job> {
+        while self.rechecks.first().is_some_and(|(at, ..)| *at <= now) {
+            let (_, key, ticket) = self.rechecks.pop_first()?;
             if let Some(p) = self.pending.get(&key).filter(|p| p.ticket == ticket && p.settling) {
                 return Some(Job { key, op: p.op, attempt: p.attempt, ticket });
             }
@@ -478,8 +478,8 @@ impl JobQueue {
     /// When the next retry or recheck is due, in milliseconds.
     pub fn next_due(&self) -> Option<u64> {
         let retry = self.retries.first().map(|(at, _)| *at);
-        let look = self.looks.first().map(|(at, ..)| *at);
-        retry.into_iter().chain(look).min()
+        let next_recheck = self.rechecks.first().map(|(at, ..)| *at);
+        retry.into_iter().chain(next_recheck).min()
     }
 
     pub fn get(&self, key: &[u8]) -> Option<&PendingOp> {

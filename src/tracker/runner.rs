@@ -58,9 +58,9 @@ const STALL_AFTER: Duration = Duration::from_secs(5);
 const STALL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// No jobs start while pins arrive by the hundreds, which speeds up commits. Such a flood is over after a
 /// pause of this length.
-const FLOOD_OVER: Duration = Duration::from_millis(100);
+const FLOOD_END_GAP: Duration = Duration::from_millis(100);
 /// The longest that a flood may delay jobs.
-const FLOOD_LONGEST: Duration = Duration::from_secs(5);
+const MAX_FLOOD_DELAY: Duration = Duration::from_secs(5);
 /// The dispatcher sleeps at least this long, so that a retry due at this very moment does not make it spin.
 const SHORTEST_WAIT: Duration = Duration::from_millis(10);
 /// Workers that unpin: unpinning is cheap and must not flood a daemon.
@@ -350,8 +350,8 @@ impl Inner {
         let mut flood = self.flood.lock();
         let (began, last) = (*flood)?;
         let rest =
-            FLOOD_OVER.saturating_sub(last.elapsed()).min(FLOOD_LONGEST.saturating_sub(began.elapsed()));
-        if last.elapsed() >= FLOOD_OVER {
+            FLOOD_END_GAP.saturating_sub(last.elapsed()).min(MAX_FLOOD_DELAY.saturating_sub(began.elapsed()));
+        if last.elapsed() >= FLOOD_END_GAP {
             *flood = None;
         }
         (!rest.is_zero()).then_some(rest)
@@ -667,7 +667,7 @@ pub(super) fn start_jobs(inner: &Arc<Inner>) {
 fn start_rechecks(inner: &Arc<Inner>) {
     loop {
         let mut running = inner.running.lock();
-        let Some(job) = inner.queue.lock().look(inner.now()) else { return };
+        let Some(job) = inner.queue.lock().next_recheck(inner.now()) else { return };
         let (key, ticket) = (job.key.clone(), job.ticket);
         running.insert(key, (ticket, runtime::spawn(recheck(inner.clone(), job))));
     }
@@ -818,10 +818,10 @@ impl LastProgress {
 
 /// Makes a pin without progress give up its worker while others wait. Ends when the pin was replaced.
 async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
-    let mut look = FIRST_BLOCK_WAIT;
+    let mut delay = FIRST_BLOCK_WAIT;
     loop {
-        runtime::sleep(look).await;
-        look = STALL_POLL_INTERVAL;
+        runtime::sleep(delay).await;
+        delay = STALL_POLL_INTERVAL;
         let now = inner.now();
         let stall = {
             let mut queue = inner.queue.lock();

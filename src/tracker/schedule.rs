@@ -32,7 +32,7 @@ const NODE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REPAIR_GAP: Duration = Duration::from_secs(3);
 /// The gap for a node that closed its connection and reports no start time. The connection may just have been
 /// idle.
-const UNSURE_GAP: Duration = Duration::from_secs(60);
+const UNCERTAIN_REPAIR_GAP: Duration = Duration::from_secs(60);
 
 struct ScanSchedule {
     /// The next comparison that also retries all outstanding work.
@@ -171,7 +171,7 @@ impl NodeState {
         } else if was_away {
             log::info!(target: "pintracker", "the IPFS node {} answers again", run.id);
         } else {
-            return (hung_up && run.started.is_none()).then_some(UNSURE_GAP);
+            return (hung_up && run.started.is_none()).then_some(UNCERTAIN_REPAIR_GAP);
         }
         Some(REPAIR_GAP)
     }

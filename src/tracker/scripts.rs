@@ -108,8 +108,8 @@ fn has(value: Option<&str>) -> IpfsPin {
 
 impl Script {
     /// Rechecks the next due settling job against the pin `state` in IPFS.
-    fn look(&mut self, state: IpfsPin) -> String {
-        let Some(job) = self.queue.look(self.now) else { return "nothing is due".into() };
+    fn recheck(&mut self, state: IpfsPin) -> String {
+        let Some(job) = self.queue.next_recheck(self.now) else { return "nothing is due".into() };
         let name = name(&job.key);
         let as_it_was_left = match job.op {
             Op::Pin => self.pins.get(&name).is_some_and(|p| covers(state, p.mode, self.records.get(&name))),
@@ -224,7 +224,7 @@ impl Runner for Script {
                 self.queue.give_up(&cid(&Self::name_arg(command)?).to_bytes(), self.now);
                 String::new()
             }
-            "look" => self.look(has(args.lookup("has").map(|a| a.value.as_str()))),
+            "look" => self.recheck(has(args.lookup("has").map(|a| a.value.as_str()))),
             "needs" => {
                 let name = args.next_pos().ok_or("needs a name")?.value.clone();
                 let state = has(args.lookup("has").map(|a| a.value.as_str()));

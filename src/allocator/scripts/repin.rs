@@ -88,7 +88,7 @@ impl Script {
         CandidatePool::new(candidates, costs).with_returned(self.returned.clone())
     }
 
-    fn tell(&self, growth: &GrownAllocation) -> String {
+    fn describe(&self, growth: &GrownAllocation) -> String {
         let mut words = Vec::new();
         words.extend(growth.to.as_ref().map(|to| self.names(to)));
         if growth.short > 0 {
@@ -190,7 +190,7 @@ impl Runner for Script {
                 match verb {
                     "grow" => {
                         let pin = PinPlacement { min, max, holders: &holders };
-                        let text = self.tell(&grow(&pin, &state, &mut pool, repin));
+                        let text = self.describe(&grow(&pin, &state, &mut pool, repin));
                         return Ok(text);
                     }
                     "settle" => {

@@ -54,7 +54,7 @@ impl Encryption {
 
 /// The answer to plain HTTP from another machine. People who leave out `https://` are redirected. Programs
 /// fail, so that they do not keep sending credentials in the clear unnoticed.
-pub(crate) fn insist(request: &Parts) -> Response {
+pub(crate) fn require_https(request: &Parts) -> Response {
     let host = request.headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let target = host
         .zip(request.uri.path_and_query())

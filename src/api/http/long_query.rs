@@ -36,18 +36,18 @@ impl LineBudget {
 pub(super) struct LineTail {
     text: Vec<u8>,
     taken: usize,
-    room: Arc<LineBudget>,
+    budget: Arc<LineBudget>,
 }
 
 impl LineTail {
-    pub(super) fn new(room: Arc<LineBudget>) -> LineTail {
-        LineTail { text: Vec::new(), taken: 0, room }
+    pub(super) fn new(budget: Arc<LineBudget>) -> LineTail {
+        LineTail { text: Vec::new(), taken: 0, budget }
     }
 
     /// Appends bytes; returns false if the line limit or the budget is exceeded.
     pub(super) fn add(&mut self, bytes: &[u8]) -> bool {
         self.text.extend_from_slice(bytes);
-        let fits = SHOWN + self.text.len() <= MAX_LINE && self.room.take(bytes.len());
+        let fits = SHOWN + self.text.len() <= MAX_LINE && self.budget.take(bytes.len());
         self.taken += if fits { bytes.len() } else { 0 };
         fits
     }
@@ -67,7 +67,7 @@ impl LineTail {
 
 impl Drop for LineTail {
     fn drop(&mut self) {
-        self.room.0.fetch_add(self.taken, Ordering::Relaxed);
+        self.budget.0.fetch_add(self.taken, Ordering::Relaxed);
     }
 }
 

@@ -14,7 +14,7 @@
 
 use super::access::{without_keys, AccessFile};
 use super::deadline_io::{ConnectionState, DeadlineIo, Duplex, Timeouts};
-use super::encryption::{insist, Encryption};
+use super::encryption::{require_https, Encryption};
 use super::listen::{Listener, Socket, BACKLOG};
 use super::long_query::LineBudget;
 use super::memory::RequestMemory;
@@ -575,7 +575,7 @@ async fn answer(
         && parts.extensions.get::<Encrypted>().is_none()
         && !RemoteAddress(remote).is_loopback()
     {
-        insist(&parts)
+        require_https(&parts)
     } else {
         let request = hyper::Request::from_parts(parts, body);
         match AssertUnwindSafe(service.call(request)).catch_unwind().await {

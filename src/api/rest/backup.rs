@@ -8,7 +8,7 @@ use crate::http::recheck::while_readable;
 use crate::http::stream::{written, OnSuccess};
 use crate::http::{streamed, Response};
 use crate::query::decode_cid;
-use crate::serving::blocks::{BlockReader, FIRST_BLOCKS};
+use crate::serving::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
 use crate::serving::car;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
@@ -41,7 +41,7 @@ impl Rest {
         files.check_without_search(cids.clone()).await?;
         // Rights are checked on the canonical form, whatever spelling was sent.
         let texts = Vec::from_iter(cids.iter().map(ToString::to_string));
-        let blocks = BlockReader::of(files.backup_reader(&texts).await?, FIRST_BLOCKS, &call.memory);
+        let blocks = BlockReader::of(files.backup_reader(&texts).await?, FIRST_BLOCKS_TIMEOUT, &call.memory);
         let archive = Response::new(streamed(car::selection(blocks, cids).await?, None));
         Ok(while_readable(labelled(archive, CAR), files, texts))
     }

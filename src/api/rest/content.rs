@@ -16,7 +16,7 @@ use super::{switch, Rest, RestCall};
 use crate::http::middleware::RoutedApi as _;
 use crate::http::{full, streamed, Response};
 use crate::query::decode_cid;
-use crate::serving::blocks::{BlockReader, FIRST_BLOCKS};
+use crate::serving::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
 use crate::serving::conditions::{wanted, ConditionOutcome};
 use crate::serving::file::ServedFile;
 use crate::serving::form::{CarOptions, FormatRequest};
@@ -88,7 +88,7 @@ impl Rest {
         match self
             .content_at(
                 call,
-                BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS, &call.memory),
+                BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS_TIMEOUT, &call.memory),
                 &target.path,
             )
             .await

@@ -13,7 +13,7 @@ use crate::http::middleware::failure;
 use crate::http::{full, streamed, Response};
 use crate::human;
 use crate::query::Query;
-use crate::serving::blocks::{BlockReader, FIRST_BLOCKS};
+use crate::serving::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
 use crate::serving::markup::escape;
 use crate::serving::page::{begin, is_wanted, message, tile, END};
 use crate::serving::{entries::listed, preview::Picture, together};
@@ -83,7 +83,7 @@ impl Rest {
                 return Ok(folder(prefix, word, &raw::shown(top.name()), &inside, Box::new(list)));
             }
             Some(LinkAccess::Pinned(link, blocks)) => {
-                (link, BlockReader::of(blocks, FIRST_BLOCKS, &call.memory))
+                (link, BlockReader::of(blocks, FIRST_BLOCKS_TIMEOUT, &call.memory))
             }
         };
         call.memory.reserve(memory::DOWNLOAD).await?;

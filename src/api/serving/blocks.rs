@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Longest wait for each block until an answer of the REST API begins.
-pub(crate) const FIRST_BLOCKS: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_BLOCKS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much longer a block may take when a part of the answer has been sent.
 const MID_RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often an answer that skips lost content checks whether a block is lost.
@@ -78,7 +78,7 @@ impl BlockReader {
 
     /// The blocks of an entry, and of those below it.
     pub(crate) fn of_entry(files: &Files, entry: &Node, memory: &RequestMemory) -> Result<Arc<BlockReader>> {
-        Ok(BlockReader::of(files.reader(entry)?, FIRST_BLOCKS, memory))
+        Ok(BlockReader::of(files.reader(entry)?, FIRST_BLOCKS_TIMEOUT, memory))
     }
 
     /// Waits for the first chunk, so that a block missing at the start yields an error status instead of a

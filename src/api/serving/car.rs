@@ -1,6 +1,6 @@
 //! CAR responses: the blocks that prove the path, then the requested part of the DAG, depth first.
 
-use super::blocks::{BlockReader, FIRST_BLOCKS};
+use super::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
 use super::form::{CarOptions, DagScope};
 use super::walk::{BlockWalk, VisitedSet};
 use crate::http::memory::RequestMemory;
@@ -60,7 +60,8 @@ pub(crate) async fn salvage(
     pin: Cid,
     memory: &RequestMemory,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
-    let blocks = BlockReader::of(files.backup_reader(&[pin.to_string()]).await?, FIRST_BLOCKS, memory);
+    let blocks =
+        BlockReader::of(files.backup_reader(&[pin.to_string()]).await?, FIRST_BLOCKS_TIMEOUT, memory);
     let salvage = SalvageWalk { walk: BlockWalk::new(blocks.clone(), pin), files, pin, roots: None };
     let found = stream::try_unfold(salvage, |mut salvage| async move {
         Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))
@@ -261,7 +262,7 @@ mod tests {
         block_on(importer.push(b"aaaabbbbaaaabbbb", &mut blocks)).unwrap();
         let root = block_on(importer.finish(&mut blocks)).unwrap().cid;
         assert_eq!(blocks.0.len(), 4);
-        let reader = BlockReader::of(Arc::new(blocks), FIRST_BLOCKS, &RequestMemory::default());
+        let reader = BlockReader::of(Arc::new(blocks), FIRST_BLOCKS_TIMEOUT, &RequestMemory::default());
         let fetch = |from: i64, to: i64| {
             let options =
                 CarOptions { scope: DagScope::Entity, bytes: Some((from, Some(to))), repeats: false };

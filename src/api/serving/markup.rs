@@ -1,6 +1,6 @@
 //! Escaping untrusted text for generated pages.
 
-use pinfold_base::log::steers;
+use pinfold_base::log::can_disguise_text;
 use std::fmt::Write as _;
 
 /// Escapes text for HTML content and attributes. Control characters such as line breaks and bidirectional
@@ -14,7 +14,7 @@ pub(crate) fn escape(text: &str) -> String {
             '&' => out.push_str("&amp;"),
             '"' => out.push_str("&#34;"),
             '\'' => out.push_str("&#39;"),
-            c if steers(c) => {
+            c if can_disguise_text(c) => {
                 let _ = write!(out, "{}", c.escape_unicode());
             }
             c => out.push(c),

@@ -53,7 +53,7 @@ pub(super) fn by_content(head: &[u8], whole: bool) -> String {
         Some(known) => return labelled(known),
         None => {}
     }
-    if let Some(film) = film(head) {
+    if let Some(film) = mpeg4_type(head) {
         return labelled(film);
     }
     let is_binary = |byte: &u8| matches!(byte, 0..=8 | 0xb | 0xe..=0x1a | 0x1c..=0x1f);
@@ -78,7 +78,7 @@ fn begins_with_word(head: &[u8], word: &str) -> bool {
 
 /// The media type of an MPEG-4 container, by its brand. New brands appear every year, so unknown ones count
 /// as video.
-fn film(head: &[u8]) -> Option<&'static str> {
+fn mpeg4_type(head: &[u8]) -> Option<&'static str> {
     let brand = head.strip_prefix(&[0]).and_then(|head| head.get(3..)?.strip_prefix(b"ftyp")?.get(..4))?;
     Some(match brand {
         [b'3', b'g', b'2', _] => "video/3gpp2",

@@ -269,14 +269,21 @@ impl TarWriter {
         self.header(path, kind, entry.attributes, size.unwrap_or(0), target);
     }
 
-    fn header(&mut self, path: &[u8], kind: EntryType, about: Attributes, size: u64, target: Option<&[u8]>) {
+    fn header(
+        &mut self,
+        path: &[u8],
+        kind: EntryType,
+        attributes: Attributes,
+        size: u64,
+        target: Option<&[u8]>,
+    ) {
         if path.len() > SHORT {
             self.long(EntryType::GNULongName, path);
         }
         if let Some(target) = target.filter(|t| t.len() > SHORT) {
             self.long(EntryType::GNULongLink, target);
         }
-        self.block(path, kind, about, size, target.unwrap_or_default());
+        self.block(path, kind, attributes, size, target.unwrap_or_default());
     }
 
     fn pax(&mut self, entry: &DirEntry, is_omitted: bool) {
@@ -314,11 +321,11 @@ impl TarWriter {
         self.out.resize(self.out.len() + length - name.len(), 0);
     }
 
-    fn block(&mut self, path: &[u8], kind: EntryType, about: Attributes, size: u64, target: &[u8]) {
+    fn block(&mut self, path: &[u8], kind: EntryType, attributes: Attributes, size: u64, target: &[u8]) {
         let mut header = Header::new_gnu();
         header.set_entry_type(kind);
         header.set_size(size);
-        header.set_mode(match (about.mode, kind) {
+        header.set_mode(match (attributes.mode, kind) {
             (Some(mode), _) => mode & 0o7777,
             (None, EntryType::Directory) => 0o755,
             (None, EntryType::Symlink) => 0o777,
@@ -327,7 +334,9 @@ impl TarWriter {
         header.set_uid(0);
         header.set_gid(0);
         // Tar cannot represent times before 1970.
-        header.set_mtime(about.mtime.and_then(|(seconds, _)| seconds.try_into().ok()).unwrap_or(self.time));
+        header.set_mtime(
+            attributes.mtime.and_then(|(seconds, _)| seconds.try_into().ok()).unwrap_or(self.time),
+        );
         let put = |field: &mut [u8; SHORT], text: &[u8]| {
             let n = text.len().min(SHORT);
             field[..n].copy_from_slice(&text[..n]);

@@ -56,7 +56,7 @@ fn is_invisible(c: char) -> bool {
         0xad | 0x34f | 0x61c | 0x115f | 0x1160 | 0x17b4 | 0x17b5 | 0x180b..=0x180f | 0x200b..=0x200f | 0x2060..=0x206f
             | 0x2800 | 0x3164 | 0xfe00..=0xfe0f | 0xffa0 | 0xe0000..=0xe0fff
     );
-    is_ignorable || crate::log::steers(c) || c.is_whitespace() && c != ' '
+    is_ignorable || crate::log::can_disguise_text(c) || c.is_whitespace() && c != ' '
 }
 
 /// Validates a new password and normalises it for hashing.

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const COARSE: Duration = Duration::from_secs(1);
 const GRAIN: Duration = Duration::from_millis(100);
 /// How early a periodic job may be, at most.
-const EARLIEST: Duration = Duration::from_secs(1);
+const MAX_ADVANCE: Duration = Duration::from_secs(1);
 /// While a thread is awake, the alarm is never further away than this. If that thread gets stuck, the alarm
 /// wakes another.
 const WATCHDOG: Duration = Duration::from_millis(100);
@@ -126,7 +126,7 @@ impl Timer {
     /// Like [`Timer::after`], but a wait of a second or longer may be up to a tenth shorter, if that saves a
     /// wake-up.
     pub fn approximately(wait: Duration) -> Timer {
-        let early = if wait >= COARSE { (wait / 10).min(EARLIEST) } else { Duration::ZERO };
+        let early = if wait >= COARSE { (wait / 10).min(MAX_ADVANCE) } else { Duration::ZERO };
         Timer::between(wait - early, wait.saturating_add(grain(wait)))
     }
 

@@ -163,7 +163,7 @@ impl ServerCertVerifier for TrustVerifier {
 }
 
 /// Explains an error that was caused by the server's certificate.
-pub fn trouble(error: &(dyn Error + 'static)) -> Option<String> {
+pub fn explain_certificate_error(error: &(dyn Error + 'static)) -> Option<String> {
     let rustls::Error::InvalidCertificate(why) = tls_error(error)? else { return None };
     let at = |time: &UnixTime| {
         let secs = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The initial and maximum delay between attempts to sync the vault.
-const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(15));
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(15));
 
 /// Returns those of the requested secrets that the callee has.
 const FETCH: Method<BTreeSet<Fingerprint>, Vec<String>> =
@@ -74,7 +74,7 @@ impl SecretService {
         let sync = VaultSync {
             service: self.clone(),
             events: self.local.consensus.member_events(),
-            backoff: Backoff::new(RETRY.0, RETRY.1),
+            backoff: Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1),
         };
         vec![workers.start(sync)]
     }

@@ -78,7 +78,7 @@ impl Worker for CertificateRenewal {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        runtime::doze(CHECK_INTERVAL).await;
+        runtime::sleep_approximately(CHECK_INTERVAL).await;
     }
 
     async fn work(&mut self) -> Result<()> {

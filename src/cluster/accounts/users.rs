@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The pause after a token's use could not be replicated.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Hashes one password at a time: each hash occupies a core, and any user can trigger one.
 async fn hash(password: String) -> Result<String> {
@@ -370,7 +370,7 @@ impl Worker for UsageReporter {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some_and(|last| last.failed) {
-            runtime::sleep(RETRY).await;
+            runtime::sleep(RETRY_DELAY).await;
         } else {
             self.0.accounts().usage.news.wait().await;
         }

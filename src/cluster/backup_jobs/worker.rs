@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The longest interval between checks of the clock, which may be set at any moment.
-const CLOCK_CHECK: Duration = Duration::from_secs(60);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How often to check whether a missing disk is back.
-const DISK_CHECK: Duration = Duration::from_secs(15 * 60);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// How long after a start a backup waits for its disk and for the other boards, which a power cut restarts
 /// too.
 const STARTUP_GRACE: Duration = Duration::from_secs(5 * 60);
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A job that shows no progress for this long is aborted. Otherwise a hanging disk would never raise an
 /// alert.
 const STALL_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
@@ -56,10 +56,10 @@ impl JobWorker {
         let local = &self.service.local;
         let now = local.agreed_time().await.secs;
         if let left @ 1.. = timing::next_run(record, now).abs_diff(now) {
-            return Some(Duration::from_secs(left).min(CLOCK_CHECK));
+            return Some(Duration::from_secs(left).min(CLOCK_CHECK_INTERVAL));
         }
         if local.catch_up().await.is_err() || self.own_schedule().as_ref() != Some(record) {
-            return Some(RETRY);
+            return Some(RETRY_DELAY);
         }
         if self.started.elapsed() < STARTUP_GRACE {
             let is_ready = local.store_outage().is_none()
@@ -69,10 +69,10 @@ impl JobWorker {
                     .iter()
                     .all(|board| board.witness || self.service.is_in_reach(board))
                 && self.check_disk(record).await.is_ok();
-            return (!is_ready).then_some(RETRY);
+            return (!is_ready).then_some(RETRY_DELAY);
         }
         let was_missing = record.failure.as_ref().is_some_and(|failure| failure.disk_missing);
-        (was_missing && self.check_disk(record).await.is_err()).then_some(DISK_CHECK)
+        (was_missing && self.check_disk(record).await.is_err()).then_some(DISK_CHECK_INTERVAL)
     }
 
     async fn until_due(&self) {
@@ -123,7 +123,7 @@ impl JobWorker {
         let change = ScheduleChange::Ran { marker: record.marker, outcome };
         while let Err(error) = self.service.change(change.clone()).await {
             log::debug!(target: "cluster", "cannot record the backup yet: {error}");
-            runtime::sleep(RETRY).await;
+            runtime::sleep(RETRY_DELAY).await;
         }
         ran.map(drop)
     }

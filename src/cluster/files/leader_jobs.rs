@@ -109,7 +109,7 @@ impl Worker for LeaderWorker {
         // Splitting mostly waits for the holders, so it needs no extra rest.
         let worked = last.filter(|_| !matches!(self.job, LeaderJob::SplitPins { .. }));
         let rest = worked.map_or(Duration::ZERO, |last| last.took * REST);
-        runtime::doze(rest.clamp(self.pause, self.pause.saturating_mul(LONGEST_REST))).await;
+        runtime::sleep_approximately(rest.clamp(self.pause, self.pause.saturating_mul(LONGEST_REST))).await;
     }
 
     async fn work(&mut self) -> Result<()> {

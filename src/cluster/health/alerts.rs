@@ -2,7 +2,7 @@
 
 use super::HealthService;
 use crate::monitor::PING;
-use crate::placement::repin::tell_unreplaced;
+use crate::placement::repin::report_unreplaced;
 use async_trait::async_trait;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -27,7 +27,7 @@ impl Worker for AlertCheck {
         let interval = self.0.local.settings.check_interval;
         loop {
             let began = Instant::now();
-            runtime::doze(interval).await;
+            runtime::sleep_approximately(interval).await;
             // After a stall, the others only seem silent. Wait another interval for their metrics to be
             // processed.
             if began.elapsed() <= interval + STALL_THRESHOLD {
@@ -49,7 +49,7 @@ impl Worker for AlertCheck {
             }
             log::warn!(target: "monitor", "{peer} has been silent since {last} UTC");
             if !local.settings.repin {
-                runtime::spawn(tell_unreplaced(placement.clone(), alert)).detach();
+                runtime::spawn(report_unreplaced(placement.clone(), alert)).detach();
             }
         }
         Ok(())

@@ -90,7 +90,7 @@ impl Worker for Pinger {
         // Rounds begin at this interval, however long one takes.
         let rest = self.service.local.settings.ping_interval.saturating_sub(last.took);
         let news = smol::future::or(self.service.naming.changed.wait(), self.opened.wait());
-        smol::future::or(runtime::doze(rest.max(SHORTEST_PAUSE)), news).await;
+        smol::future::or(runtime::sleep_approximately(rest.max(SHORTEST_PAUSE)), news).await;
     }
 
     async fn work(&mut self) -> Result<()> {

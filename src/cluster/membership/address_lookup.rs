@@ -84,7 +84,7 @@ impl Worker for AddressLookup {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        runtime::doze(POLL_INTERVAL).await;
+        runtime::sleep_approximately(POLL_INTERVAL).await;
     }
 
     async fn work(&mut self) -> Result<()> {

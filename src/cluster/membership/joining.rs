@@ -15,7 +15,7 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 const JOIN: Method<JoinRequest, JoinReply> = Method::open("cluster.join", LIMIT);
 
 pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
-    calls.one(&JOIN, |service, caller, request| Box::pin(let_in(service, caller, request, false)));
+    calls.one(&JOIN, |service, caller, request| Box::pin(admit(service, caller, request, false)));
 }
 
 /// Asks to become a member.
@@ -48,7 +48,7 @@ pub async fn join(rpc: &Rpc, peer: PeerId, request: &JoinRequest) -> Result<Join
 }
 
 /// Makes a caller a member.
-pub(crate) async fn let_in(
+pub(crate) async fn admit(
     service: &MembershipService,
     caller: PeerId,
     request: JoinRequest,

@@ -105,7 +105,7 @@ impl Worker for VersionNegotiator {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        runtime::doze(POLL_INTERVAL.min(self.0.local.settings.ping_interval)).await;
+        runtime::sleep_approximately(POLL_INTERVAL.min(self.0.local.settings.ping_interval)).await;
     }
 
     async fn work(&mut self) -> Result<()> {

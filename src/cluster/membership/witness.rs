@@ -51,17 +51,17 @@ pub async fn join(rpc: &Rpc, peer: PeerId, request: &JoinRequest) -> Result<Join
 }
 
 pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
-    calls.one(&JOIN_AS, |service, caller, asked| Box::pin(let_in(service, caller, asked)));
+    calls.one(&JOIN_AS, |service, caller, asked| Box::pin(admit(service, caller, asked)));
 }
 
-async fn let_in(service: &MembershipService, caller: PeerId, asked: JoinAs) -> Result<JoinReply> {
+async fn admit(service: &MembershipService, caller: PeerId, asked: JoinAs) -> Result<JoinReply> {
     let JoinAs { request, witness } = asked;
     if witness && !service.local.is_witness() {
         versions::of_joiner(service, &caller, &request.version)?;
         compat::witness::check_supported(&service.local, &service.metrics)?;
         service.need_content_key().await?;
     }
-    joining::let_in(service, caller, request, witness).await
+    joining::admit(service, caller, request, witness).await
 }
 
 /// A witness's answer to a board that wants to join. It is not final, since another board may let it in.

@@ -65,7 +65,7 @@ impl Worker for DuplicateCheck {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            runtime::doze(self.service.local.settings.ping_interval).await;
+            runtime::sleep_approximately(self.service.local.settings.ping_interval).await;
         }
     }
 

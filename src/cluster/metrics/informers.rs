@@ -155,7 +155,7 @@ impl Worker for MetricReporter {
             tracker.wait_refused().await;
         };
         let period = self.informer.ttl / if last.failed { 4 } else { 2 };
-        let pause = runtime::doze(period.saturating_sub(last.took).max(SHORTEST_PAUSE));
+        let pause = runtime::sleep_approximately(period.saturating_sub(last.took).max(SHORTEST_PAUSE));
         let pause = smol::future::or(pause, refused);
         let trigger = u64::from(self.service.local.settings.informer_trigger);
         if is_disk && trigger > 0 {

@@ -13,7 +13,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Writes wait during a hand-over, so one that has failed is not repeated sooner than this.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Why a board cannot take an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,12 @@ impl Worker for FullLeaderCheck {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        runtime::doze(if last.is_some_and(|last| last.failed) { RETRY } else { POLL_INTERVAL }).await;
+        runtime::sleep_approximately(if last.is_some_and(|last| last.failed) {
+            RETRY_DELAY
+        } else {
+            POLL_INTERVAL
+        })
+        .await;
     }
 
     async fn work(&mut self) -> Result<()> {

@@ -72,7 +72,7 @@ impl Worker for ZoneMapUpdater {
     async fn wait(&mut self, last: Option<Round>) {
         let changed = async { drop(next_event(&self.events).await) };
         if self.has_zones {
-            smol::future::or(changed, runtime::doze(UPDATE_EVERY)).await;
+            smol::future::or(changed, runtime::sleep_approximately(UPDATE_EVERY)).await;
         } else if last.is_some() {
             changed.await;
         }

@@ -43,13 +43,13 @@ impl Liveness {
     }
 
     /// Ends the watch, because another peer leads.
-    pub fn rest(&mut self) {
+    pub fn stop(&mut self) {
         self.began = None;
     }
 
     /// Advances the clock; call it before [`Liveness::presence`]. Returns whether the watch has just
     /// (re)started.
-    pub fn look(&mut self, now: u64) -> bool {
+    pub fn advance(&mut self, now: u64) -> bool {
         let anew = self.began.is_none() || now.saturating_sub(self.last_check) > self.stall;
         if anew {
             self.began = Some(now);
@@ -87,13 +87,13 @@ mod tests {
     #[test]
     fn silence_becomes_death_after_the_grace() {
         let mut watch = watch(30);
-        assert!(watch.look(0));
+        assert!(watch.advance(0));
         assert_eq!(watch.presence(Some(30_000)), Presence::Live);
         for (now, is) in [(29_999, Presence::Live), (30_000, Presence::Silent), (59_999, Presence::Silent)] {
-            assert!(!watch.look(now));
+            assert!(!watch.advance(now));
             assert_eq!(watch.presence(Some(30_000)), is, "{now}");
         }
-        watch.look(60_000);
+        watch.advance(60_000);
         assert_eq!(watch.presence(Some(30_000)), Presence::Gone);
         assert_eq!(watch.presence(Some(90_000)), Presence::Live, "it is back");
     }
@@ -101,41 +101,41 @@ mod tests {
     #[test]
     fn without_grace_it_is_gone_with_its_ping() {
         let mut watch = watch(0);
-        watch.look(0);
-        watch.look(30_000);
+        watch.advance(0);
+        watch.advance(30_000);
         assert_eq!(watch.presence(Some(30_000)), Presence::Gone);
     }
 
     #[test]
     fn a_new_leader_starts_every_silence_anew() {
         let mut watch = watch(30);
-        watch.look(100_000);
+        watch.advance(100_000);
         assert_eq!(watch.presence(Some(10)), Presence::Silent);
-        watch.look(129_999);
+        watch.advance(129_999);
         assert_eq!(watch.presence(Some(10)), Presence::Silent);
-        watch.look(130_000);
+        watch.advance(130_000);
         assert_eq!(watch.presence(Some(10)), Presence::Gone);
-        watch.rest();
-        assert!(watch.look(131_000), "and so does one that leads again");
+        watch.stop();
+        assert!(watch.advance(131_000), "and so does one that leads again");
         assert_eq!(watch.presence(Some(10)), Presence::Silent);
     }
 
     #[test]
     fn who_was_never_heard_times_out_too() {
         let mut watch = watch(30);
-        watch.look(5_000);
+        watch.advance(5_000);
         assert_eq!(watch.presence(None), Presence::Silent);
-        watch.look(64_999);
+        watch.advance(64_999);
         assert_eq!(watch.presence(None), Presence::Silent);
-        watch.look(65_000);
+        watch.advance(65_000);
         assert_eq!(watch.presence(None), Presence::Gone);
     }
 
     #[test]
     fn a_leader_that_was_asleep_declares_nobody_dead() {
         let mut watch = watch(30);
-        watch.look(0);
-        assert!(watch.look(500_000));
+        watch.advance(0);
+        assert!(watch.advance(500_000));
         assert_eq!(watch.presence(Some(30_000)), Presence::Silent);
         assert_eq!(watch.presence(None), Presence::Silent);
     }

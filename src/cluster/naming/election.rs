@@ -31,7 +31,7 @@ const STORE_LIMIT: Duration = Duration::from_secs(2);
 /// A board still counts as ready during a disruption this short, such as a leader election.
 const GRACE: Duration = Duration::from_secs(2);
 /// How often a ready board that has the name looks for another one that answers it too.
-const RECHECK: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Just below [`Candidacy::OLDER`].
 const MAX_WAITED_MS: u64 = u64::MAX - 1;
 
@@ -184,7 +184,7 @@ impl NameElection {
                 None => poll.silent.push(other),
             }
         }
-        if self.lease.is_held() && own.is_ready == Some(true) && self.last_poll.elapsed() < RECHECK {
+        if self.lease.is_held() && own.is_ready == Some(true) && self.last_poll.elapsed() < RECHECK_INTERVAL {
             return poll;
         }
         self.last_poll = Instant::now();

@@ -1,6 +1,6 @@
 //! Tracks what one group of recipients has been sent, and composes its next notices.
 
-use super::ledger::{parts, trouble, AlertChange, AlertLedger};
+use super::ledger::{parts, problem_key, AlertChange, AlertLedger};
 use super::sending::NoticeState;
 use super::Notice;
 use crate::monitor::SentAlerts;
@@ -37,8 +37,8 @@ impl AlertTracker {
     }
 
     /// The alerts sent so far, for sharing with the other members.
-    pub(super) fn told(&self, now: Duration) -> SentAlerts {
-        self.ledger.told(now.as_secs())
+    pub(super) fn sent_alerts(&self, now: Duration) -> SentAlerts {
+        self.ledger.sent_alerts(now.as_secs())
     }
 
     /// Merges the alerts that another member has sent.
@@ -52,7 +52,7 @@ impl AlertTracker {
     }
 
     /// The changes that are due now. A change without a notice is only recorded.
-    pub(super) fn news(
+    pub(super) fn due_changes(
         &mut self,
         now: &Overview,
         expired: &ExpiredPins,
@@ -62,12 +62,12 @@ impl AlertTracker {
         let gone = (expired.count > self.expired).then(|| gone(expired, self.expired));
         let problems: Vec<&Problem> =
             now.attention.iter().filter(|a| raises_alert(a.concern)).chain(&gone).collect();
-        let changes = self.ledger.look(&problems, at, delay).into_iter();
+        let changes = self.ledger.update(&problems, at, delay).into_iter();
         changes
             .map(|change| {
                 let notice = match &change {
                     AlertChange::Begun(name) => {
-                        problems.iter().find(|a| trouble(a) == *name).map(|a| begun(a, now))
+                        problems.iter().find(|a| problem_key(a) == *name).map(|a| begun(a, now))
                     }
                     AlertChange::Over(name) => over(name, now),
                 };
@@ -234,7 +234,7 @@ mod tests {
     fn hear(people: &mut AlertTracker, expired: &[&str], minute: u64) -> Vec<String> {
         let names = expired.iter().map(|name| (*name).to_owned()).collect();
         let expired = ExpiredPins { count: expired.len() as u64, names };
-        let news = people.news(&overview(), &expired, minutes(minute), DELAY);
+        let news = people.due_changes(&overview(), &expired, minutes(minute), DELAY);
         news.iter().for_each(|(change, _)| people.mark_sent(change, &expired, minutes(minute)));
         news.into_iter().filter_map(|(_, notice)| Some(notice?.message)).collect()
     }
@@ -258,7 +258,8 @@ mod tests {
         let (mut first, mut second) = (AlertTracker::default(), AlertTracker::default());
         hear(&mut first, &["a"], 0);
         assert_eq!(hear(&mut first, &["a"], 3).len(), 1);
-        let (told, one) = (first.told(minutes(3)), ExpiredPins { count: 1, names: ["a".to_owned()].into() });
+        let (told, one) =
+            (first.sent_alerts(minutes(3)), ExpiredPins { count: 1, names: ["a".to_owned()].into() });
         second.hear(&told, &one, minutes(3));
         // The same ping, heard again a moment later, says nothing new.
         let two = ExpiredPins { count: 2, ..one };

@@ -27,7 +27,7 @@ pub(super) enum AlertChange {
 }
 
 /// The name of a problem: `KIND:PEER`.
-pub(super) fn trouble(of: &Problem) -> String {
+pub(super) fn problem_key(of: &Problem) -> String {
     let concern = serde_json::to_value(of.concern).unwrap_or_default();
     format!("{}:{}", concern.as_str().unwrap_or_default(), of.peer)
 }
@@ -113,7 +113,7 @@ impl AlertLedger {
     }
 
     /// The alerts sent so far, for the other members and for the ledger's file.
-    pub(super) fn told(&self, now: u64) -> SentAlerts {
+    pub(super) fn sent_alerts(&self, now: u64) -> SentAlerts {
         let age = |at: i64| i64::try_from(now).unwrap_or(i64::MAX).saturating_sub(at).max(0).unsigned_abs();
         let mut marks: Vec<(&String, SentAlert)> = self
             .told
@@ -139,8 +139,13 @@ impl AlertLedger {
     }
 
     /// The changes to report now, given all current problems.
-    pub(super) fn look(&mut self, problems: &[&Problem], now: Duration, delay: Duration) -> Vec<AlertChange> {
-        let current: Vec<String> = problems.iter().map(|of| trouble(of)).collect();
+    pub(super) fn update(
+        &mut self,
+        problems: &[&Problem],
+        now: Duration,
+        delay: Duration,
+    ) -> Vec<AlertChange> {
+        let current: Vec<String> = problems.iter().map(|of| problem_key(of)).collect();
         let known =
             |ledger: &AlertLedger, name: &String| ledger.told.get(name).is_some_and(|entry| entry.lasts);
         let over = self.told.iter().filter(|(name, entry)| entry.lasts && !current.contains(name));
@@ -185,7 +190,7 @@ impl AlertLedger {
         let entry = LedgerEntry { begun, heard: now_at, lasts: change.lasts() };
         self.told.insert(change.name().to_owned(), entry);
         let Some(file) = &self.file else { return };
-        let saved = LedgerFile { written: Timestamp::now().secs, told: self.told(now) };
+        let saved = LedgerFile { written: Timestamp::now().secs, told: self.sent_alerts(now) };
         let text = serde_json::to_vec(&saved).unwrap_or_default();
         if let Err(error) = write_private(file, &text) {
             log::warn!(target: "notices", "this alert may be repeated after a restart: {error}");
@@ -213,8 +218,8 @@ mod tests {
     const DELAY: Duration = Duration::from_secs(180);
 
     /// Returns the changes that are due, and records them as sent.
-    fn look(ledger: &mut AlertLedger, problems: &[&Problem], at: Duration) -> Vec<AlertChange> {
-        let changes = ledger.look(problems, at, DELAY);
+    fn update(ledger: &mut AlertLedger, problems: &[&Problem], at: Duration) -> Vec<AlertChange> {
+        let changes = ledger.update(problems, at, DELAY);
         changes.iter().for_each(|change| ledger.mark_sent(change, at.as_secs()));
         changes
     }
@@ -224,14 +229,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("folder");
         let mut ledger = AlertLedger::open(dir.path().join("told"));
         let (cellar, name) = (silent("a"), "silent:a".to_owned());
-        assert!(look(&mut ledger, &[&cellar], minutes(0)).is_empty(), "a restart is no trouble");
-        assert!(look(&mut ledger, &[], minutes(2)).is_empty());
-        assert!(look(&mut ledger, &[&cellar], minutes(4)).is_empty(), "it begins anew");
-        assert_eq!(look(&mut ledger, &[&cellar], minutes(7)), [AlertChange::Begun(name.clone())]);
-        assert!(look(&mut ledger, &[&cellar], minutes(200)).is_empty(), "once is enough");
-        assert!(look(&mut ledger, &[], minutes(201)).is_empty());
-        assert_eq!(look(&mut ledger, &[], minutes(204)), [AlertChange::Over(name)]);
-        assert!(look(&mut ledger, &[], minutes(300)).is_empty());
+        assert!(update(&mut ledger, &[&cellar], minutes(0)).is_empty(), "a restart is no trouble");
+        assert!(update(&mut ledger, &[], minutes(2)).is_empty());
+        assert!(update(&mut ledger, &[&cellar], minutes(4)).is_empty(), "it begins anew");
+        assert_eq!(update(&mut ledger, &[&cellar], minutes(7)), [AlertChange::Begun(name.clone())]);
+        assert!(update(&mut ledger, &[&cellar], minutes(200)).is_empty(), "once is enough");
+        assert!(update(&mut ledger, &[], minutes(201)).is_empty());
+        assert_eq!(update(&mut ledger, &[], minutes(204)), [AlertChange::Over(name)]);
+        assert!(update(&mut ledger, &[], minutes(300)).is_empty());
     }
 
     #[test]
@@ -241,7 +246,7 @@ mod tests {
         let (cellar, mut begun) = (silent("a"), Vec::new());
         for minute in 0..240 {
             let problems: &[&Problem] = if minute % 20 < 10 { &[&cellar] } else { &[] };
-            let changes = look(&mut ledger, problems, minutes(minute));
+            let changes = update(&mut ledger, problems, minutes(minute));
             begun.extend(changes.iter().any(|c| matches!(c, AlertChange::Begun(_))).then_some(minute));
         }
         assert_eq!(begun, [3, 63, 123, 183]);
@@ -253,57 +258,60 @@ mod tests {
         let file = dir.path().join("told");
         let mut first = AlertLedger::open(file.clone());
         let (cellar, attic) = (silent("a"), silent("b"));
-        look(&mut first, &[&cellar], minutes(0));
-        assert_eq!(look(&mut first, &[&cellar], minutes(3)).len(), 1);
+        update(&mut first, &[&cellar], minutes(0));
+        assert_eq!(update(&mut first, &[&cellar], minutes(3)).len(), 1);
 
         let mut second = AlertLedger::open(dir.path().join("other"));
-        second.hear(&first.told(200), 7);
+        second.hear(&first.sent_alerts(200), 7);
         for mut next in [second, AlertLedger::open(file)] {
-            assert!(look(&mut next, &[&cellar, &attic], minutes(1)).is_empty());
+            assert!(update(&mut next, &[&cellar, &attic], minutes(1)).is_empty());
             assert_eq!(
-                look(&mut next, &[&cellar, &attic], minutes(4)),
+                update(&mut next, &[&cellar, &attic], minutes(4)),
                 [AlertChange::Begun("silent:b".into())]
             );
-            look(&mut next, &[&attic], minutes(5));
-            assert_eq!(look(&mut next, &[&attic], minutes(8)), [AlertChange::Over("silent:a".into())]);
+            update(&mut next, &[&attic], minutes(5));
+            assert_eq!(update(&mut next, &[&attic], minutes(8)), [AlertChange::Over("silent:a".into())]);
         }
     }
 
     #[test]
     fn the_end_of_a_long_trouble_is_told_once_also_by_who_was_away() {
         let dir = tempfile::tempdir().expect("folder");
-        let mut teller = AlertLedger::open(dir.path().join("told"));
+        let mut sender = AlertLedger::open(dir.path().join("told"));
         let cellar = silent("a");
-        look(&mut teller, &[&cellar], minutes(0));
-        look(&mut teller, &[&cellar], minutes(3));
+        update(&mut sender, &[&cellar], minutes(0));
+        update(&mut sender, &[&cellar], minutes(3));
         let mut other = AlertLedger::open(dir.path().join("other"));
-        other.hear(&teller.told(200), 200);
+        other.hear(&sender.sent_alerts(200), 200);
         // A night later.
-        look(&mut teller, &[], minutes(600));
-        assert_eq!(look(&mut teller, &[], minutes(603)), [AlertChange::Over("silent:a".into())]);
-        other.hear(&teller.told(604 * 60), 604 * 60);
+        update(&mut sender, &[], minutes(600));
+        assert_eq!(update(&mut sender, &[], minutes(603)), [AlertChange::Over("silent:a".into())]);
+        other.hear(&sender.sent_alerts(604 * 60), 604 * 60);
         for minute in 605..615 {
-            assert_eq!(look(&mut other, &[], minutes(minute)), []);
+            assert_eq!(update(&mut other, &[], minutes(minute)), []);
         }
     }
 
     #[test]
     fn who_hands_over_still_tells_on_time_what_it_had_noticed_long_before() {
         let (mut ledger, [early, late, later]) = (AlertLedger::default(), ["a", "b", "c"].map(silent));
-        look(&mut ledger, &[&early], minutes(0));
+        update(&mut ledger, &[&early], minutes(0));
         ledger.take_turn(minutes(2));
-        look(&mut ledger, &[&early, &late], minutes(2));
+        update(&mut ledger, &[&early, &late], minutes(2));
         assert!(ledger.hand_over(minutes(1)));
         assert_eq!(
-            look(&mut ledger, &[&early, &late, &later], minutes(3)),
+            update(&mut ledger, &[&early, &late, &later], minutes(3)),
             [AlertChange::Begun("silent:a".into())]
         );
         assert!(!ledger.hand_over(minutes(1)));
-        assert_eq!(look(&mut ledger, &[&early, &late, &later], minutes(9)), []);
+        assert_eq!(update(&mut ledger, &[&early, &late, &later], minutes(9)), []);
 
         ledger.take_turn(minutes(10));
-        assert_eq!(look(&mut ledger, &[&early, &late], minutes(10)), []);
-        assert_eq!(look(&mut ledger, &[&early, &late], minutes(13)), [AlertChange::Begun("silent:b".into())]);
+        assert_eq!(update(&mut ledger, &[&early, &late], minutes(10)), []);
+        assert_eq!(
+            update(&mut ledger, &[&early, &late], minutes(13)),
+            [AlertChange::Begun("silent:b".into())]
+        );
     }
 
     #[test]
@@ -312,13 +320,13 @@ mod tests {
         let file = dir.path().join("told");
         std::fs::write(&file, "{\"written\":1e99,").expect("written");
         let (mut ledger, cellar) = (AlertLedger::open(file), silent("a"));
-        look(&mut ledger, &[&cellar], minutes(0));
-        assert_eq!(look(&mut ledger, &[&cellar], minutes(3)).len(), 1);
+        update(&mut ledger, &[&cellar], minutes(0));
+        assert_eq!(update(&mut ledger, &[&cellar], minutes(3)).len(), 1);
     }
 
     #[test]
     fn names_are_read_back() {
-        assert_eq!(parts(&trouble(&silent("12D3"))), Some((ProblemKind::Silent, "12D3")));
+        assert_eq!(parts(&problem_key(&silent("12D3"))), Some((ProblemKind::Silent, "12D3")));
         assert_eq!(parts("flood:x"), None);
     }
 }

@@ -137,7 +137,7 @@ impl Notifier {
 
     fn tell_subscribers(&mut self, now: &Overview, expired: &ExpiredPins) {
         let Some(subscribers) = &mut self.subscribers else { return };
-        for (change, notice) in subscribers.news(now, expired, self.started.elapsed(), self.delay) {
+        for (change, notice) in subscribers.due_changes(now, expired, self.started.elapsed(), self.delay) {
             let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
             self.cluster.events().tell_subscribers(change.name(), change.lasts(), notice);
             subscribers.mark_sent(&change, expired, self.started.elapsed());
@@ -206,7 +206,7 @@ impl Worker for Notifier {
         let mut outcome = Ok(());
         for (group, is_our_turn) in self.groups().zip(turns) {
             if is_our_turn {
-                outcome = outcome.and(group.tell(&now, &expired, delay).await);
+                outcome = outcome.and(group.send_due_alerts(&now, &expired, delay).await);
             }
         }
         outcome

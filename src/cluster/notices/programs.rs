@@ -38,7 +38,7 @@ struct DeliveryRequest {
 type DeliveryResults = Vec<(String, String)>;
 
 /// Sends a notice by command and by mail, where configured.
-pub(super) fn tell(config: &NotificationsSection, notice: &Notice) -> Vec<(String, Result<()>)> {
+pub(super) fn run_programs(config: &NotificationsSection, notice: &Notice) -> Vec<(String, Result<()>)> {
     let command = config.command.clone();
     let mail_to = config.mail_to.clone();
     if command.is_empty() && mail_to.is_empty() {

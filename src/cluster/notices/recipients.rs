@@ -50,7 +50,9 @@ impl Recipients {
 
     /// Puts the sent alerts into this board's pings.
     fn share(&self) {
-        self.cluster.metrics().share_sent_alerts(self.group, Some(self.tracker.told(self.started.elapsed())));
+        self.cluster
+            .metrics()
+            .share_sent_alerts(self.group, Some(self.tracker.sent_alerts(self.started.elapsed())));
     }
 
     /// Like `share`, but pings at once the first time: members that do not know of each other would all send
@@ -87,14 +89,14 @@ impl Recipients {
     }
 
     /// Fails if an alert is left undelivered.
-    pub(super) async fn tell(
+    pub(super) async fn send_due_alerts(
         &mut self,
         now: &Overview,
         expired: &ExpiredPins,
         delay: Duration,
     ) -> Result<()> {
         let mut outcome = Ok(());
-        for (change, notice) in self.tracker.news(now, expired, self.started.elapsed(), delay) {
+        for (change, notice) in self.tracker.due_changes(now, expired, self.started.elapsed(), delay) {
             if let Some(notice) = notice {
                 if let Err(error) = self.deliver(notice).await {
                     outcome = Err(error);

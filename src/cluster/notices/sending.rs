@@ -127,7 +127,7 @@ impl Destinations {
         let mut delivery = Delivery::default();
         match self {
             Destinations::Board(section) => {
-                for (key, result) in programs::tell(section, notice) {
+                for (key, result) in programs::run_programs(section, notice) {
                     delivery.note(&key, result);
                 }
                 // Last, because it can be slow.
@@ -137,7 +137,7 @@ impl Destinations {
                 if settings.mail_server.is_empty() {
                     let section =
                         NotificationsSection { mail_to: settings.mail_to.clone(), ..Default::default() };
-                    for (_, result) in programs::tell(&section, notice) {
+                    for (_, result) in programs::run_programs(&section, notice) {
                         delivery.note("e-mail", result.map_err(without_mail_server));
                     }
                 } else {

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a collection waits for one that is running.
-const WAIT_FOR_TURN: Duration = Duration::from_secs(60);
+const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pins that an IPFS daemon is asked for at once, before it collects.
 const PINS_AT_ONCE: usize = 8;
 /// Statuses that are read in one go.
@@ -41,7 +41,7 @@ struct ClusterContent {
 }
 
 /// Registers the cluster's wanted content with the IPFS node.
-pub(crate) fn tell(service: &Arc<PinService>) {
+pub(crate) fn register_wanted_content(service: &Arc<PinService>) {
     let wanted = ClusterContent { service: Arc::downgrade(service), caught_up: AtomicBool::new(false) };
     service.local.ipfs.set_wanted_content(Arc::new(wanted));
 }
@@ -126,7 +126,7 @@ impl PinService {
     /// Waits for a running collection to end. A full store starts one by itself, just when people ask for one
     /// too.
     async fn collect_in_turn(&self) -> Result<BoxStream<'static, Result<Cid>>> {
-        let deadline = Instant::now() + WAIT_FOR_TURN;
+        let deadline = Instant::now() + TURN_TIMEOUT;
         loop {
             match self.local.ipfs.gc().await {
                 Err(error) if error.kind() == Kind::Conflict && Instant::now() < deadline => {}

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 /// The interval between progress reports, as in Kubo.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
-const FIRST_REPORT: Duration = Duration::from_millis(20);
+const FIRST_REPORT_DELAY: Duration = Duration::from_millis(20);
 /// Most pins are done in a moment, so the polling interval starts at this and grows with the time taken.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// How long a holder may take to report its progress.
@@ -40,7 +40,7 @@ const PROGRESS: Method<Vec<u8>, (StatusRow, u64)> = Method::of_members("cluster.
 
 pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&PROGRESS, |service, _, key| {
-        Box::pin(async move { service.local.tracker().glance(&cid_of(&key)?) })
+        Box::pin(async move { service.local.tracker().cached_status(&cid_of(&key)?) })
     });
 }
 
@@ -171,7 +171,7 @@ impl PinService {
     fn watch_pin(self: &Arc<Self>, cid: Cid, before: Vec<HolderReport>) -> BoxStream<'static, Result<u64>> {
         let begun = Instant::now();
         let service = self.clone();
-        let first = (Some(FIRST_REPORT), 0);
+        let first = (Some(FIRST_REPORT_DELAY), 0);
         stream::unfold(first, move |(wait, reached)| {
             let service = service.clone();
             let before = before.clone();

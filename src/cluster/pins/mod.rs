@@ -90,7 +90,7 @@ impl PinService {
         repos::answers(&calls);
         status::answers(&calls);
         unfetched::answers(&calls);
-        garbage::tell(self);
+        garbage::register_wanted_content(self);
     }
 
     /// Creates or changes the plain pin, and returns it once committed, with a full-precision timestamp. An

@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a board may take to look up root blocks. The overview waits for it.
-pub(crate) const ASK_ROOTS: Duration = Duration::from_secs(2);
+pub(crate) const ROOT_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns which of these blocks the callee has.
-const HAS_BLOCKS: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_members("cluster.has_blocks", ASK_ROOTS);
+const HAS_BLOCKS: Method<Vec<Vec<u8>>, Vec<bool>> =
+    Method::of_members("cluster.has_blocks", ROOT_LOOKUP_TIMEOUT);
 /// How long a block read may take before the boards are asked whether they have the block at all.
 const ASK_AFTER: Duration = Duration::from_millis(25);
 const ASK_INTERVAL: Duration = Duration::from_secs(1);

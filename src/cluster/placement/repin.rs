@@ -42,7 +42,7 @@ pub(crate) use collection::{CollectionGuard, SurplusVerifier};
 pub(crate) use jobs::progress_of;
 pub use jobs::{MoveProgress, PeerShare};
 pub use lost::StrandedPart;
-pub(crate) use unreplaced::tell as tell_unreplaced;
+pub(crate) use unreplaced::report_unreplaced;
 pub(crate) use verifier::{CopyVerifier, WORKERS as VERIFIERS};
 
 use super::PlacementService;
@@ -77,13 +77,13 @@ const LONGEST_TICK: Duration = Duration::from_secs(1);
 /// The leader checks who is alive at most this often.
 const SHORTEST_TICK: Duration = Duration::from_millis(50);
 /// A gap this long between checks (or the ping interval, if longer) means that the leader was stalled.
-const STALL: Duration = Duration::from_secs(3);
+const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// How long a whole zone may be away before its copies are made elsewhere.
 const ZONE_GRACE: Duration = Duration::from_secs(12 * 3_600);
 /// A peer with less free space than this cannot be expected to store the next block.
 const MIN_FREE_SPACE: u64 = 1 << 20;
 /// The leader looks at changed pins at most this often, so that a busy writer does not wake it for each.
-const BATCH_CHANGES: Duration = Duration::from_millis(20);
+const CHANGE_BATCH_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long a removed peer keeps its allocations. A re-flashed card returns with its old identity and a new
 /// Raft id: the old member is removed just before the new one is added, and in that gap the pins that it is
@@ -254,12 +254,12 @@ impl ClusterView {
     }
 
     /// Every holder, with its state if its copies have to move. A pass is due when this changes.
-    fn troubles(&self) -> Vec<(PeerId, Option<HolderState>)> {
+    fn holder_states(&self) -> Vec<(PeerId, Option<HolderState>)> {
         self.holder_state.iter().map(|(p, s)| (*p, (!s.is_staying()).then_some(*s))).collect()
     }
 
     fn is_troubled(&self) -> bool {
-        self.troubles().iter().any(|(_, s)| s.is_some())
+        self.holder_states().iter().any(|(_, s)| s.is_some())
     }
 }
 
@@ -279,7 +279,7 @@ async fn observe(service: Arc<PlacementService>, events: Receiver<Event>) {
     while let Ok(first) = events.recv().await {
         let waiting = std::iter::from_fn(|| events.try_recv().ok()).take(events.len());
         std::iter::once(first).chain(waiting).for_each(|event| service.repin.observe(&event));
-        runtime::sleep(BATCH_CHANGES).await;
+        runtime::sleep(CHANGE_BATCH_INTERVAL).await;
     }
 }
 
@@ -288,8 +288,8 @@ impl PlacementService {
     fn local_view(&self) -> ClusterView {
         let settings = &self.local.settings;
         let mut liveness = Liveness::new(settings.ping_interval * 2, settings.repin_grace, Duration::MAX);
-        liveness.look(0);
-        liveness.look(self.metrics.readings.now_ms());
+        liveness.advance(0);
+        liveness.advance(self.metrics.readings.now_ms());
         self.view(&liveness)
     }
 
@@ -386,7 +386,7 @@ pub(super) struct Repinner {
 impl Repinner {
     pub(super) fn new(service: &Arc<PlacementService>) -> Self {
         let settings = &service.local.settings;
-        let stall = STALL.max(settings.ping_interval);
+        let stall = STALL_THRESHOLD.max(settings.ping_interval);
         Repinner {
             service: service.clone(),
             liveness: Liveness::new(settings.ping_interval * 2, settings.repin_grace, stall),
@@ -398,7 +398,7 @@ impl Repinner {
 
     fn stand_down(&mut self) {
         let shared = &self.service.repin;
-        self.liveness.rest();
+        self.liveness.stop();
         if self.observer.take().is_some() {
             shared.verifications.lock().clear();
         }
@@ -447,7 +447,7 @@ impl Worker for Repinner {
         }
         self.observer
             .get_or_insert_with(|| runtime::spawn(observe(service.clone(), local.consensus.events())));
-        let anew = self.liveness.look(metrics.readings.now_ms());
+        let anew = self.liveness.advance(metrics.readings.now_ms());
         let view = service.view(&self.liveness);
         *shared.view.lock() = Some(view.clone());
         shared.note_outages(&view);

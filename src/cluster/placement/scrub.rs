@@ -36,7 +36,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The position of a running pass is saved this often.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// Damage often comes in bursts, which are saved together.
-const GATHER_DAMAGE: Duration = Duration::from_secs(1);
+const DAMAGE_SAVE_DELAY: Duration = Duration::from_secs(1);
 /// How long the end of a pass waits for repairs, so that its result is final where other boards have the
 /// blocks.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -470,7 +470,7 @@ impl Worker for DamageCounter {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            runtime::sleep(GATHER_DAMAGE).await;
+            runtime::sleep(DAMAGE_SAVE_DELAY).await;
         }
         self.0.local.tracker().wait_tally().await;
     }

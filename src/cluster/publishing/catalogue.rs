@@ -63,7 +63,7 @@ pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<Public
     };
     let policy = updater.service.network.policy();
     let reviewer = Reviewer { updater: updater.clone(), policy, took: Duration::ZERO, is_unfinished: false };
-    smol::future::or(listen, updater.service.local.workers.enlist(reviewer)).await;
+    smol::future::or(listen, updater.service.local.workers.supervised(reviewer)).await;
 }
 
 struct Reviewer {

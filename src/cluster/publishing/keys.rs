@@ -25,9 +25,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const REPUBLISH: Duration = Duration::from_secs(4 * 3_600);
+const REPUBLISH_INTERVAL: Duration = Duration::from_secs(4 * 3_600);
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-const RETRY: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// How long a folder that has just changed may take to be served.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(150);
@@ -115,7 +115,7 @@ impl PublishingService {
             return Err(Error::invalid("the lifetime of a record must be between one minute and 200 years"));
         }
         let envoy = (!offline)
-            .then(|| self.network.envoy())
+            .then(|| self.network.public_delegate())
             .transpose()
             .context("without --allow-offline, a name is published outside")?;
         if let Some(envoy) = envoy {
@@ -143,7 +143,7 @@ impl PublishingService {
         self.files.view(by.clone()).check_cid(&cid)?;
         let value = format!("/ipfs/{cid}");
         // Check first, so that a refusal leaves no key behind.
-        self.local.rpc.ask(self.network.envoy()?, &CHECK, &value).await?;
+        self.local.rpc.ask(self.network.public_delegate()?, &CHECK, &value).await?;
         self.local.catch_up().await?;
         if self.local.publicity()?.key(key).is_err() {
             self.add_key(key, None).await?;
@@ -258,12 +258,12 @@ impl Worker for Republisher {
             let due = match before.get(&key.id) {
                 Some(&(sent, due)) if sent == sequence && due > Instant::now() => due,
                 _ => match self.service.send_record(&key).await {
-                    Ok(()) => Instant::now() + REPUBLISH.min(lifetime / 2),
+                    Ok(()) => Instant::now() + REPUBLISH_INTERVAL.min(lifetime / 2),
                     Err(error) => {
                         let error = error.context(format!("cannot publish /ipns/{}", key.id));
                         log::debug!(target: "public", "{error}");
                         outcome = Err(error);
-                        Instant::now() + RETRY.min(self.interval)
+                        Instant::now() + RETRY_DELAY.min(self.interval)
                     }
                 },
             };

@@ -187,7 +187,7 @@ impl PublicNetwork {
 
     /// The public board that contacts the public network on this one's behalf; this board itself if it is
     /// public.
-    fn envoy(&self) -> Result<PeerId> {
+    fn public_delegate(&self) -> Result<PeerId> {
         let best = self
             .public_boards()
             .into_iter()

@@ -50,7 +50,7 @@ impl PublishingService {
     pub async fn move_in(&self, by: &Principal, import: ServiceImport) -> Result<ServiceImportSummary> {
         by.check_admin("move in from a pinning service")?;
         self.local.check_writable()?;
-        self.network.envoy()?;
+        self.network.public_delegate()?;
         if !import.public && self.network.widest_scope() != PublicScope::All {
             return Err(Error::invalid("the boards fetch only what is marked public: mark these pins public, which also announces and serves them"));
         }

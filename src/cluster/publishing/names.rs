@@ -97,7 +97,7 @@ impl PublicNetwork {
         let imported = self.imported.get(&name).and_then(|(pointer, age)| {
             Some((NameTarget::of(&ipns::parse(&name)?, pointer.record).ok()?, age))
         });
-        let found = match (&imported, self.envoy()) {
+        let found = match (&imported, self.public_delegate()) {
             (Some((pointer, age)), _) if !fresh && *age < pointer.ttl => return Ok((pointer.clone(), false)),
             (_, Ok(envoy)) => self.local.rpc.ask(envoy, &LOOK_UP, &(name, fresh)).await,
             (_, Err(why)) => Err(Error::invalid(format!("/ipns/{name} does not resolve, because {why}"))),
@@ -171,9 +171,13 @@ impl PublicNetwork {
         match (names.is_empty(), target.is_foreign) {
             (true, _) => Ok(target.root),
             (false, false) => self.local.ipfs().resolve(&target.path).await,
-            (false, true) => {
-                cid_of(&self.local.rpc.ask(self.envoy()?, &DESCEND, &(target.root.to_bytes(), names)).await?)
-            }
+            (false, true) => cid_of(
+                &self
+                    .local
+                    .rpc
+                    .ask(self.public_delegate()?, &DESCEND, &(target.root.to_bytes(), names))
+                    .await?,
+            ),
         }
     }
 
@@ -182,7 +186,7 @@ impl PublicNetwork {
     pub async fn resolve_for_pin(&self, path: ContentPath, options: &mut PinOptions) -> Result<Cid> {
         let follows = options.metadata.get(FOLLOW_KEY).filter(|name| !name.is_empty());
         if follows.is_some() {
-            self.envoy().context("cannot follow a name")?;
+            self.public_delegate().context("cannot follow a name")?;
         }
         let mut target = self.target(path, true).await?;
         if let Some(name) = follows {
@@ -190,7 +194,7 @@ impl PublicNetwork {
         }
         if options.is_public()
             && !target.is_foreign
-            && self.envoy().is_ok()
+            && self.public_delegate().is_ok()
             && self.local.find(&target.root)?.is_none()
         {
             match runtime::timeout(LOCAL_RESOLVE_TIMEOUT, "", self.descend(&target)).await {

@@ -113,7 +113,7 @@ impl Worker for Rejoiner {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            runtime::doze(POLL_INTERVAL).await;
+            runtime::sleep_approximately(POLL_INTERVAL).await;
         }
         if self.0.network.requested_scope() == PublicScope::Off {
             self.0.network.switched.wait().await;

@@ -209,7 +209,7 @@ impl Node {
     }
 
     pub(super) fn note_garbage(&self) {
-        self.store.litter();
+        self.store.note_garbage();
         self.has_garbage.store(true, Ordering::SeqCst);
     }
 

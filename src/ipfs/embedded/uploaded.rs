@@ -133,7 +133,7 @@ impl UploadedDags {
     pub(super) async fn expire(&self) {
         loop {
             self.put.wait().await;
-            runtime::doze(IDLE_EXPIRY).await;
+            runtime::sleep_approximately(IDLE_EXPIRY).await;
             let mut state = self.state.lock();
             if state.last_put.is_some_and(|at| at.elapsed() >= IDLE_EXPIRY / 2) {
                 state.forget_all();

@@ -35,7 +35,7 @@ pub const MAX_IDLE: usize = 16;
 /// Failures to reach the daemon in a row after which calls are spread out.
 pub const QUICK_FAILURES: u32 = 10;
 /// Interval between calls while the daemon is down.
-pub const SLOW_CALLS: Duration = Duration::from_secs(1);
+pub const OFFLINE_CALL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a throttled call checks whether the daemon is back.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A call that would have to wait longer than this for its turn fails at once.
@@ -210,7 +210,7 @@ impl Client {
                     self.shown, breaker.failures
                 )));
             }
-            breaker.next = Some(at + SLOW_CALLS);
+            breaker.next = Some(at + OFFLINE_CALL_INTERVAL);
             at
         };
         loop {

@@ -222,7 +222,7 @@ impl Kubo {
         let mut lines = called.map_err(|error| explain_timeout(cid, 0, limit, error))?.lines();
         loop {
             let waited = last_progress.elapsed();
-            if waited >= stall::STALLED {
+            if waited >= stall::STALL_THRESHOLD {
                 self.stall.note();
             }
             let left = limit.saturating_sub(waited);

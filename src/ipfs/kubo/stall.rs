@@ -16,7 +16,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 /// A pin without progress for this long has stalled, and so has one that times out sooner.
-pub(super) const STALLED: Duration = Duration::from_secs(10);
+pub(super) const STALL_THRESHOLD: Duration = Duration::from_secs(10);
 /// How long the daemon may take to drop a connection.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

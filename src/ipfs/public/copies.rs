@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const MAX_CONCURRENT: usize = 16;
 /// Copies beyond this limit are queued by a later review.
 const MAX_WAITING: usize = 512;
-const RETRY: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(3_600));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(3_600));
 
 #[derive(Default)]
 pub(super) struct PublicCopies {
@@ -77,7 +77,7 @@ async fn copy(public_node: Arc<PublicNode>, id: u64, content: PinTask) {
     let cid = content.cid;
     let result = public_node.node.copy(content).await;
     let mut state = public_node.copies.state.lock();
-    let mut backoff = state.failed.remove(&id).map_or(RETRY, |(_, backoff)| backoff);
+    let mut backoff = state.failed.remove(&id).map_or(RETRY_BACKOFF, |(_, backoff)| backoff);
     match result {
         Ok(()) => _ = state.done.insert(id),
         Err(error) => {

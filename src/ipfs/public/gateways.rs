@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 pub(super) const RAW: &str = "application/vnd.ipld.raw";
-const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(120));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(120));
 
 /// The state of a gateway within one search.
 pub(super) struct Gateway {
@@ -37,7 +37,11 @@ impl Gateway {
         Gateway {
             url,
             stream: OnceLock::new(),
-            state: Mutex::new(State { delivers: false, next_probe: Instant::now() + delay, backoff: RETRY }),
+            state: Mutex::new(State {
+                delivers: false,
+                next_probe: Instant::now() + delay,
+                backoff: RETRY_BACKOFF,
+            }),
         }
     }
 

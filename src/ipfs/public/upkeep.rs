@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// With fewer connections than this, the board looks for more.
 const MIN_CONNECTIONS: usize = 4;
-const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const SAVE_INTERVAL: Duration = Duration::from_secs(600);
 /// Limit on queries for one `/dnsaddr`, which may resolve to further `/dnsaddr`s.
@@ -34,7 +34,7 @@ const GRACE: Duration = Duration::from_secs(5);
 pub(super) type RecentDials = Mutex<HashMap<PeerId, Instant>>;
 
 pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
-    let mut backoff = RETRY;
+    let mut backoff = RETRY_BACKOFF;
     loop {
         if public_node.note_peers() {
             public_node.save_peers().await;

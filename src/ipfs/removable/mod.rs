@@ -421,23 +421,23 @@ async fn open_and_watch(inner: Arc<Inner>) {
 async fn watch(inner: Weak<Inner>) {
     let mut pause = POLL_INTERVAL;
     loop {
-        runtime::doze(pause).await;
+        runtime::sleep_approximately(pause).await;
         let Some(inner) = inner.upgrade() else { return };
         pause = POLL_INTERVAL;
         let prober = inner.clone();
-        let mut look = Box::pin(runtime::unblock(move || prober.probe()));
+        let mut probing = Box::pin(runtime::unblock(move || prober.probe()));
         let probe = {
             let hangs = async {
                 runtime::sleep(PROBE_TIMEOUT).await;
                 None
             };
-            smol::future::or(async { Some((&mut look).await) }, hangs).await
+            smol::future::or(async { Some((&mut probing).await) }, hangs).await
         };
         let probe = match probe {
             Some(probe) => probe,
             None => {
                 inner.set_unavailable(hanging(&inner.location));
-                look.await
+                probing.await
             }
         };
         match probe {

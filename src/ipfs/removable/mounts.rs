@@ -260,22 +260,22 @@ mod tests {
 
     #[test]
     fn what_fstab_wants_and_nobody_mounted_is_found() {
-        let look = |info: &str, at: &str| {
+        let missing = |info: &str, at: &str| {
             unmounted_in(FSTAB, info, Path::new(at), |_| true).map(|u| (u.point, u.device))
         };
         let disk = || Some((PathBuf::from("/mnt/disk"), "UUID=2".to_owned()));
-        assert_eq!(look(ROOT, "/mnt/disk/blocks"), disk());
-        assert_eq!(look(ROOT, "/mnt/disk"), disk());
-        assert_eq!(look(ROOT, "/mnt/disk2/blocks"), None, "another folder of a similar name");
-        assert_eq!(look(ROOT, "/home/pi/.pinfold"), None, "the root is always there");
-        assert_eq!(look(ROOT, "/mnt/with space/x").map(|u| u.1), Some("UUID=3".into()));
+        assert_eq!(missing(ROOT, "/mnt/disk/blocks"), disk());
+        assert_eq!(missing(ROOT, "/mnt/disk"), disk());
+        assert_eq!(missing(ROOT, "/mnt/disk2/blocks"), None, "another folder of a similar name");
+        assert_eq!(missing(ROOT, "/home/pi/.pinfold"), None, "the root is always there");
+        assert_eq!(missing(ROOT, "/mnt/with space/x").map(|u| u.1), Some("UUID=3".into()));
         let there = mounted("40 22 8:1 / /mnt/disk rw shared:2 - ext4 /dev/sda1 rw");
-        assert_eq!(look(&there, "/mnt/disk/blocks"), None);
+        assert_eq!(missing(&there, "/mnt/disk/blocks"), None);
         // A sandbox made the empty place writable by binding it to itself.
         let itself = mounted("41 22 179:2 /mnt/disk /mnt/disk rw shared:3 - ext4 /dev/root rw");
-        assert_eq!(look(&itself, "/mnt/disk/blocks"), disk());
+        assert_eq!(missing(&itself, "/mnt/disk/blocks"), disk());
         let bound = mounted("42 22 179:2 /srv/a /srv/b rw shared:3 - ext4 /dev/root rw");
-        assert_eq!(look(&bound, "/srv/b/x"), None, "fstab itself wants a binding there");
+        assert_eq!(missing(&bound, "/srv/b/x"), None, "fstab itself wants a binding there");
     }
 
     #[test]

@@ -24,7 +24,7 @@ const MAX_QUERIES: usize = 16;
 const MAX_WAITING: usize = 256;
 /// The largest message that is accepted, in bytes.
 pub const MAX_PACKET: usize = 64 << 10;
-const REFRESH: Duration = Duration::from_secs(3_600);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
 /// kad notices timeouts only when it is polled.
 const TICK: Duration = Duration::from_millis(500);
 /// This many requests within this time are a flood.
@@ -39,7 +39,7 @@ pub(crate) fn kademlia(own: PeerId, strangers: &PublicHostState) -> Kademlia {
     config
         .set_max_packet_size(MAX_PACKET)
         .set_parallelism(PARALLELISM)
-        .set_periodic_bootstrap_interval(Some(REFRESH))
+        .set_periodic_bootstrap_interval(Some(REFRESH_INTERVAL))
         .set_replication_interval(None)
         .set_publication_interval(None)
         .set_provider_publication_interval(None);

@@ -89,9 +89,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         }
     }
     ctl.out.flush()?;
-    request.notes.take().iter().for_each(|note| tell(note));
+    request.notes.take().iter().for_each(|note| print_note(note));
     if let Some(hidden) = hidden {
-        tell(&hidden);
+        print_note(&hidden);
     }
     if let Some(cid) = last.as_deref().filter(|_| args.merge) {
         warn_about_merge(ctl, args, cid, merged.as_deref());
@@ -116,7 +116,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         Err(_) => return Ok(()),
     };
     if let Some(longer) = args.expire_in.as_deref().and_then(|asked| stays_longer(&pin, asked)) {
-        tell(&longer);
+        print_note(&longer);
     }
     if waiting.wait {
         wait::until(ctl.client, &pin, TrackerStatus::Pinned, &waiting, limit)?;
@@ -127,7 +127,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
 /// Reports skipped files. Returns a note about hidden files, to be printed at the end.
 pub(super) fn report_preflight(preflight: &Preflight) -> Option<String> {
     if !preflight.skipped.is_empty() {
-        tell(&format!("skipped:{}", preflight.named()));
+        print_note(&format!("skipped:{}", preflight.named()));
     }
     preflight.hidden_left_out()
 }
@@ -195,9 +195,9 @@ fn warn_about_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option
     if folder.info.cid != cid {
         if args.public && !folder.public {
             let path = quoted(Path::new(&folder.path));
-            tell(&here(format!("{path} is not public, because it has other files too; `pinfold public {path}` publishes all of it")));
+            print_note(&here(format!("{path} is not public, because it has other files too; `pinfold public {path}` publishes all of it")));
         }
-        tell(&here(format!(
+        print_note(&here(format!(
             "{cid} is only what was uploaded, and may be gone after the next garbage collection; `pinfold ls --cid {}` gives the \
              CID of the merged folder",
             quoted(Path::new(&folder.path))
@@ -206,7 +206,7 @@ fn warn_about_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option
 }
 
 /// Prints a note to standard error.
-pub(super) fn tell(text: &str) {
+pub(super) fn print_note(text: &str) {
     // A failed write must not fail the upload.
     let _ =
         writeln!(std::io::stderr(), "{}", text.split('\n').map(text::plain).collect::<Vec<_>>().join("\n"));
@@ -234,7 +234,7 @@ pub(super) fn odd(error: serde_json::Error) -> Failure {
 /// Prints one result. In JSON, prints `value` unchanged.
 fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Option<&Value>) -> Outcome {
     if let Some(Shortfall { boards, wanted }) = item.shortfall {
-        tell(&here(format!(
+        print_note(&here(format!(
             "warning: only {boards} of {wanted} boards could take \"{}\"; `pinfold overview` says why",
             item.name
         )));
@@ -253,10 +253,10 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
         );
     }
     for RenamedPath { from, to } in &item.renamed {
-        tell(&format!("\"{}\" already exists, so this one is \"{}\"", shown(from), shown(to)));
+        print_note(&format!("\"{}\" already exists, so this one is \"{}\"", shown(from), shown(to)));
     }
     if item.renamed.len() >= RenamedPath::MAX {
-        tell("other files may have been renamed too");
+        print_note("other files may have been renamed too");
     }
     match (ctl.out.encoding, value) {
         (Encoding::Json, Some(value)) => ctl.out.json(value),

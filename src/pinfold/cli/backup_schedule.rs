@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const SCHEDULE: &str = "/backups/schedule";
 const DEFAULT_TIME: &str = "03:00";
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const WARNING: &str =
     "the backup disk holds everybody's files and the cluster's keys, unencrypted: keep it safe";
 
@@ -75,7 +75,7 @@ fn wait(ctl: &Ctl<'_>, mut job: Option<BackupJob>) -> Outcome<bool> {
         bar.set_label(plain(&progress_text(progress)).into_owned());
         bar.set_total(progress.total);
         bar.counter().set(progress.done);
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
         job = ctl.client.ask(&Method::GET, &format!("/backups/{peer}/jobs/{id}"))?.0;
     }
     let is_good = |status: BackupStatus| {

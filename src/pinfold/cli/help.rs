@@ -15,7 +15,7 @@ const INDENT: usize = 3;
 /// Names longer than this get a line of their own before their description.
 const NAME_COLUMN: usize = 40;
 
-const ABOUT: [(ProgramName, &str, &str); 3] = [
+const SUMMARIES: [(ProgramName, &str, &str); 3] = [
     (
         ProgramName::Pinfold,
         "keeps IPFS content pinned on a cluster of small boards",
@@ -38,8 +38,11 @@ const ABOUT: [(ProgramName, &str, &str); 3] = [
 ];
 
 /// A program's one-line summary and its description.
-pub(super) fn about(program_name: ProgramName) -> (&'static str, &'static str) {
-    ABOUT.iter().find(|(f, ..)| *f == program_name).map_or(("", ""), |(_, about, details)| (about, details))
+pub(super) fn summary(program_name: ProgramName) -> (&'static str, &'static str) {
+    SUMMARIES
+        .iter()
+        .find(|(f, ..)| *f == program_name)
+        .map_or(("", ""), |(_, summary, details)| (summary, details))
 }
 
 /// The help of the program (empty path) or of a command.
@@ -52,9 +55,9 @@ pub fn help(program_name: ProgramName, path: &[&'static Command]) -> String {
 
 fn program(program_name: ProgramName) -> String {
     let name = program_name.name();
-    let (about, details) = about(program_name);
+    let (summary, details) = summary(program_name);
     let mut out = String::new();
-    heading(&mut out, "NAME", &format!("{name} - {about}"));
+    heading(&mut out, "NAME", &format!("{name} - {summary}"));
     heading(&mut out, "USAGE", &format!("{name} [global options] command [command options] [arguments...]"));
     heading(&mut out, "VERSION", pinfold_base::VERSION);
     heading(&mut out, "DESCRIPTION", details);
@@ -82,7 +85,7 @@ fn of_command(program_name: ProgramName, path: &[&'static Command], command: &'s
     let name =
         std::iter::once(program_name.name()).chain(path.iter().map(|c| c.name)).collect::<Vec<_>>().join(" ");
     let mut out = String::new();
-    heading(&mut out, "NAME", &format!("{name} - {}", command.about));
+    heading(&mut out, "NAME", &format!("{name} - {}", command.summary));
     let usage = if command.children.is_empty() {
         let options = if command.flags.iter().any(|f| !f.hidden) { " [command options]" } else { "" };
         let gap = if command.args.is_empty() { "" } else { " " };
@@ -178,7 +181,7 @@ fn commands(
         .filter(|c| c.programs.has(program_name) && !c.hidden)
         .map(|c| {
             let names = std::iter::once(c.name).chain(c.aliases.iter().copied()).collect::<Vec<_>>();
-            (names.join(", "), c.about.to_string())
+            (names.join(", "), c.summary.to_string())
         })
         .collect();
     rows(out, title, &shown);

@@ -117,7 +117,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
                 && line.cid != whole.cid
                 && store_folder_blocks(client, &whole, blocks).is_err()
             {
-                add::tell("the files are stored, but this board could not store the folder's CID; use its path instead");
+                add::print_note("the files are stored, but this board could not store the folder's CID; use its path instead");
             }
             line.path.get_or_insert_with(|| path.to_string());
         }

@@ -141,7 +141,7 @@ pub struct Command {
     /// How shells complete its arguments.
     pub(super) arguments: Values,
     /// The one-line summary.
-    pub about: &'static str,
+    pub summary: &'static str,
     /// A longer description; may be empty.
     pub details: &'static str,
     /// Its own flags.
@@ -173,7 +173,7 @@ pub(super) const fn command(
     name: &'static str,
     programs: Programs,
     side: CommandSide,
-    about: &'static str,
+    summary: &'static str,
 ) -> Command {
     Command {
         does: CommandAction::Group,
@@ -183,7 +183,7 @@ pub(super) const fn command(
         min_args: 0,
         max_args: 0,
         arguments: Values::Nothing,
-        about,
+        summary,
         details: "",
         flags: &[],
         children: &[],
@@ -198,10 +198,10 @@ const fn group(
     name: &'static str,
     programs: Programs,
     side: CommandSide,
-    about: &'static str,
+    summary: &'static str,
     children: &'static [Command],
 ) -> Command {
-    let mut group = command(name, programs, side, about);
+    let mut group = command(name, programs, side, summary);
     group.children = children;
     group
 }
@@ -270,8 +270,8 @@ impl Command {
 pub const ANY: usize = usize::MAX;
 
 const HELP: Command = {
-    let about = "Shows a list of commands or help for one command";
-    let mut help = command("help", Programs::ALL, CommandSide::Local, about);
+    let summary = "Shows a list of commands or help for one command";
+    let mut help = command("help", Programs::ALL, CommandSide::Local, summary);
     help.does = CommandAction::Help;
     help.aliases(&["h"]).args("[command]", 0, ANY).completed_by(Values::Commands).text_only()
 };

@@ -202,11 +202,11 @@ impl UploadWriter {
         }
     }
 
-    fn describe(&mut self, about: &fs::Metadata) {
+    fn describe(&mut self, metadata: &fs::Metadata) {
         if self.rules.attributes {
-            let mode = about.mode() & 0o777;
+            let mode = metadata.mode() & 0o777;
             self.form.attributes =
-                format!("?mode={mode:o}&mtime={}&mtime-nsecs={}", about.mtime(), about.mtime_nsec());
+                format!("?mode={mode:o}&mtime={}&mtime-nsecs={}", metadata.mtime(), metadata.mtime_nsec());
         }
     }
 

@@ -35,8 +35,8 @@ pub struct WaitOptions {
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Without `--wait`, the status is shown as it is after this long, or as soon as it is reached.
-const SOON: Duration = Duration::from_secs(1);
-/// The poll interval within [`SOON`].
+const BRIEF_WAIT: Duration = Duration::from_secs(1);
+/// The poll interval within [`BRIEF_WAIT`].
 const SOON_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time limit of `--wait-timeout`; `None` waits for ever.
@@ -55,13 +55,14 @@ pub fn search(status: &Value) -> Option<String> {
     Some(text::plain(status["progress"].as_str()?).into_owned())
 }
 
-/// Polls until `target` is reached or [`SOON`] has passed, and returns the status.
+/// Polls until `target` is reached or [`BRIEF_WAIT`] has passed, and returns the status.
 pub fn soon(client: &Client, pin: &PinJson, target: TrackerStatus) -> Outcome<(GlobalPinInfo, Value)> {
     let started = Instant::now();
     loop {
         std::thread::sleep(SOON_INTERVAL);
         let answer = ask(client, pin)?;
-        if started.elapsed() >= SOON || matches!(reached(&answer.0, target, 0, true), Ok((_, _, true))) {
+        if started.elapsed() >= BRIEF_WAIT || matches!(reached(&answer.0, target, 0, true), Ok((_, _, true)))
+        {
             return Ok(answer);
         }
     }

@@ -290,7 +290,7 @@ impl StartContext<'_> {
     /// Checks that an existing member may resume with its current configuration and arguments.
     async fn check_resume(&self, list: &[String], record: Option<&FoundingRecord>) -> Result<()> {
         if self.config.consensus.witness {
-            witness::may_go_on(&self.state, self.identity.peer_id()).await?;
+            witness::check_can_become_witness(&self.state, self.identity.peer_id()).await?;
         } else {
             witness::may_hold_content(&self.state, self.identity.peer_id()).await?;
         }

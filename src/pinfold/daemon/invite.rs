@@ -133,7 +133,7 @@ fn open(
     if wanted.no_vote {
         query.push_str("&no-vote=true");
     }
-    let made: types::InvitationInfo = own::tell(folder, config, Method::POST, &query, REPLY_TIMEOUT)?;
+    let made: types::InvitationInfo = own::call(folder, config, Method::POST, &query, REPLY_TIMEOUT)?;
     let number = |text: &str| {
         let odd =
             |_| Error::corrupt(format!("the daemon created an invitation with the invalid id \"{text}\""));
@@ -177,7 +177,7 @@ pub fn withdraw(folder: &PeerFolder, id: &str) -> Result<()> {
     })?;
     let (config, _) = running(folder)?;
     let path = format!("/invitations/{id:016x}");
-    own::tell::<serde_json::Value>(folder, &config, Method::DELETE, &path, REPLY_TIMEOUT).map(drop)
+    own::call::<serde_json::Value>(folder, &config, Method::DELETE, &path, REPLY_TIMEOUT).map(drop)
 }
 
 /// Uses an invitation, and returns the secret of its cluster.
@@ -223,7 +223,7 @@ async fn ask_inviters(
             async move {
                 runtime::sleep(STAGGER * place).await;
                 let answer = guest::ask(address, identity.keypair(), key, payload).await;
-                (all_local || !reach::is_local(address), answer.and_then(|bytes| welcome(&bytes)))
+                (all_local || !reach::is_local(address), answer.and_then(|bytes| decode_reply(&bytes)))
             }
         });
         let mut asked: FuturesUnordered<_> = asked.collect();
@@ -248,7 +248,7 @@ async fn ask_inviters(
     }
 }
 
-fn welcome(answer: &[u8]) -> Result<GuestReply> {
+fn decode_reply(answer: &[u8]) -> Result<GuestReply> {
     postcard::from_bytes(answer)
         .map_err(|e| Error::corrupt(format!("the answer to an invited board is invalid: {e}")))?
 }

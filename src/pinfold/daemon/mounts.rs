@@ -104,7 +104,7 @@ impl MountIdentity {
     /// Waits until the disk is unmounted, then calls `on_error`.
     pub(super) async fn watch(self, on_error: impl FnOnce(&Error)) {
         loop {
-            runtime::doze(POLL_INTERVAL).await;
+            runtime::sleep_approximately(POLL_INTERVAL).await;
             // Not on the pool, which would cost an idle peer two more wake-ups a second.
             if !runtime::in_place(|| self.is_there()) {
                 let gone = self.folder.display();

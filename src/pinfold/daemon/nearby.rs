@@ -59,7 +59,7 @@ impl NearbyPeers {
     }
 
     /// Waits until another peer is discovered.
-    pub(super) async fn news(&self) {
+    pub(super) async fn until_new_peer(&self) {
         next_event(&self.news).await;
     }
 

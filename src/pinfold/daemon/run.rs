@@ -110,7 +110,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
         notify::notify(if restarts { "WATCHDOG=1" } else { "STOPPING=1" });
         peer.tasks.clear();
         let is_signalled = Arc::new(AtomicBool::new(false));
-        let insist = runtime::spawn(stop.insist(is_signalled.clone()));
+        let insist = runtime::spawn(stop.escalate(is_signalled.clone()));
         let result = Box::pin(peer.stop(&ending, options.leave)).await;
         insist.cancel().await;
         match ending {

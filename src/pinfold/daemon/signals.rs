@@ -26,7 +26,7 @@ impl StopSignals {
     }
 
     /// While the daemon stops: a second signal warns, a third ends the process. Any sets `is_signalled`.
-    pub async fn insist(mut self, is_signalled: Arc<AtomicBool>) {
+    pub async fn escalate(mut self, is_signalled: Arc<AtomicBool>) {
         self.wait().await;
         is_signalled.store(true, Ordering::Relaxed);
         log::warn!(target: "service", "already stopping; one more signal ends the process without a clean stop");

@@ -88,7 +88,13 @@ pub(super) fn feed(
         disk.probe()?;
         state.get(Table::Meta, NO_ROW).map(drop)
     });
-    Some(runtime::spawn(watch(interval, move || consensus.beats(), probe, on_error, || notify("WATCHDOG=1"))))
+    Some(runtime::spawn(watch(
+        interval,
+        move || consensus.progress_counter(),
+        probe,
+        on_error,
+        || notify("WATCHDOG=1"),
+    )))
 }
 
 /// The same for a peer whose consensus has stopped on purpose.
@@ -106,7 +112,7 @@ pub(super) fn feed_while_stopped() -> Option<smol::Task<()>> {
 /// responded.
 async fn watch(
     interval: Duration,
-    beats: impl Fn() -> u64 + Send + 'static,
+    progress: impl Fn() -> u64 + Send + 'static,
     probe: PendingProbe,
     on_error: impl Fn(&Error) + Send + 'static,
     ping: impl Fn() + Send + 'static,
@@ -116,11 +122,11 @@ async fn watch(
         let probe = probe.clone();
         runtime::spawn(runtime::unblock(move || probe()))
     };
-    let (mut seen, mut asked, mut silent) = (beats(), start_probe(), false);
+    let (mut seen, mut asked, mut silent) = (progress(), start_probe(), false);
     ping();
     loop {
         runtime::sleep(interval).await;
-        let now = beats();
+        let now = progress();
         let has_progressed = now != seen;
         seen = now;
         let answers = asked.is_finished();
@@ -155,7 +161,7 @@ pub(super) fn show(me: PeerId, cluster: Cluster, state: Arc<dyn StateStore>) -> 
                     notify(&format!("STATUS={line}"));
                     shown = line;
                 }
-                runtime::doze(STATUS_INTERVAL).await;
+                runtime::sleep_approximately(STATUS_INTERVAL).await;
             }
         })
     })
@@ -203,21 +209,21 @@ mod tests {
     const SILENCE: Duration = Duration::from_millis(400);
 
     #[derive(Clone, Default)]
-    struct Fed(Arc<AtomicU64>, Arc<Mutex<Option<String>>>);
+    struct Pings(Arc<AtomicU64>, Arc<Mutex<Option<String>>>);
 
-    impl Fed {
-        fn meals(&self) -> u64 {
+    impl Pings {
+        fn ping_count(&self) -> u64 {
             self.0.load(Ordering::SeqCst)
         }
 
-        fn more(&self, meals: u64, why: &str) {
-            self.in_all(self.meals() + meals, why);
+        fn more(&self, pings: u64, why: &str) {
+            self.in_all(self.ping_count() + pings, why);
         }
 
-        fn in_all(&self, meals: u64, why: &str) {
+        fn in_all(&self, pings: u64, why: &str) {
             let deadline = Instant::now() + Duration::from_secs(30);
-            while self.meals() < meals {
-                testkit::assert_in_time!(Instant::now() < deadline, "{why}: {} meals", self.meals());
+            while self.ping_count() < pings {
+                testkit::assert_in_time!(Instant::now() < deadline, "{why}: {} pings", self.ping_count());
                 std::thread::sleep(INTERVAL);
             }
         }
@@ -225,20 +231,20 @@ mod tests {
         fn none(&self, why: &str) {
             // Let a ping that was already under way arrive.
             std::thread::sleep(INTERVAL * 3);
-            let before = self.meals();
+            let before = self.ping_count();
             std::thread::sleep(SILENCE);
-            assert_eq!(self.meals(), before, "{why}");
+            assert_eq!(self.ping_count(), before, "{why}");
         }
     }
 
-    fn start(beats: impl Fn() -> u64 + Send + 'static, probe: PendingProbe) -> (Fed, smol::Task<()>) {
-        let fed = Fed::default();
-        let (eaten, told) = (fed.clone(), fed.1.clone());
-        let on_error = move |e: &Error| *told.lock() = Some(e.to_string());
+    fn start(progress: impl Fn() -> u64 + Send + 'static, probe: PendingProbe) -> (Pings, smol::Task<()>) {
+        let observed = Pings::default();
+        let (counter, last_error) = (observed.clone(), observed.1.clone());
+        let on_error = move |e: &Error| *last_error.lock() = Some(e.to_string());
         let ping = move || {
-            eaten.0.fetch_add(1, Ordering::SeqCst);
+            counter.0.fetch_add(1, Ordering::SeqCst);
         };
-        (fed, runtime::spawn(watch(INTERVAL, beats, probe, on_error, ping)))
+        (observed, runtime::spawn(watch(INTERVAL, progress, probe, on_error, ping)))
     }
 
     /// A fake driver that makes progress while the flag is set.
@@ -256,14 +262,14 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("file");
         std::fs::write(file.path(), [7; 3 * PAGE]).expect("written");
         let disk = DiskProbe::of(file.path()).expect("open");
-        let (on, beats) = driver();
-        let (fed, _task) = start(beats, Arc::new(move || disk.probe()));
-        fed.more(5, "it turns and the disk answers");
+        let (on, progress) = driver();
+        let (observed, _task) = start(progress, Arc::new(move || disk.probe()));
+        observed.more(5, "it turns and the disk answers");
         on.store(false, Ordering::SeqCst);
-        fed.none("the driver hangs");
+        observed.none("the driver hangs");
         on.store(true, Ordering::SeqCst);
-        fed.more(2, "it turns again");
-        assert_eq!(*fed.1.lock(), None);
+        observed.more(2, "it turns again");
+        assert_eq!(*observed.1.lock(), None);
     }
 
     #[test]
@@ -274,19 +280,19 @@ mod tests {
             let _ = questions.lock().recv();
             Ok(())
         });
-        let (fed, _task) = start(driver().1, probe);
-        fed.in_all(1, "the first meal is at once");
-        fed.none("the disk hangs");
+        let (observed, _task) = start(driver().1, probe);
+        observed.in_all(1, "the first meal is at once");
+        observed.none("the disk hangs");
         // With the sender gone, probes no longer block.
         drop(answer);
-        fed.more(3, "the disk answers again");
+        observed.more(3, "the disk answers again");
     }
 
     #[test]
     fn a_disk_that_is_gone_is_told_in_words_and_feeds_nobody() {
-        let (fed, task) = start(driver().1, Arc::new(|| Err(Error::io("the disk is there no more"))));
+        let (observed, task) = start(driver().1, Arc::new(|| Err(Error::io("the disk is there no more"))));
         runtime::block_on(task);
-        assert_eq!(fed.1.lock().as_deref(), Some("the disk is there no more"));
-        assert_eq!(fed.meals(), 1);
+        assert_eq!(observed.1.lock().as_deref(), Some("the disk is there no more"));
+        assert_eq!(observed.ping_count(), 1);
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn agrees(folder: &PeerFolder, config: &Config) -> Result<()> {
 ///
 /// # Errors
 /// It holds copies, the cluster does not support witnesses yet, or the state cannot be read.
-pub(super) async fn may_go_on(state: &Arc<dyn StateStore>, me: PeerId) -> Result<()> {
+pub(super) async fn check_can_become_witness(state: &Arc<dyn StateStore>, me: PeerId) -> Result<()> {
     let store = state.clone();
     let machine = runtime::unblock(move || StateMachine::open(store)).await?;
     let members = machine.members();

@@ -22,7 +22,7 @@ const FLUSHES: usize = 5;
 /// Bytes before each flush: a page, as in a commit.
 const PAGE: usize = 4096;
 /// A flush that takes longer makes writes slow.
-const SLOW: Duration = Duration::from_millis(50);
+const SLOW_FLUSH: Duration = Duration::from_millis(50);
 
 /// Checks the folder's disk, and the block store's if that is a different one.
 pub(super) fn check(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
@@ -186,7 +186,7 @@ fn writing(path: &Path, findings: &mut Vec<Finding>) {
         median.as_secs_f64() * 1e3,
         if card { ", on an SD card" } else { "" }
     );
-    findings.push(if median > SLOW {
+    findings.push(if median > SLOW_FLUSH {
         Finding::warn(
             "disk",
             format!("{what}: each write to the cluster waits for two"),

@@ -100,14 +100,14 @@ fn judge(key: &str, found: AddressUse, running: Option<&RunningDaemon>, ours: &B
         (false, _) => {
             // The other program may be needed, especially if it is another peer, so suggest no `kill`
             // command.
-            let (who, look) = match holder(&holders) {
+            let (who, hint) = match holder(&holders) {
                 Some((pid, name)) => (format!("process {pid} ({name})"), String::new()),
                 None => ("another program".to_owned(), format!("    (which one it is: {lookup})")),
             };
             Finding::fail(
                 "ports",
                 format!("{key}: {at} is used by {who}"),
-                format!("choose another {kind} in {key}, or stop that program if you do not need it{look}"),
+                format!("choose another {kind} in {key}, or stop that program if you do not need it{hint}"),
             )
         }
     }

@@ -108,7 +108,7 @@ impl Driver {
     }
 
     /// Whether the commit index has advanced since it was last sent.
-    pub fn owes_news(&self) -> bool {
+    pub fn has_unsent_commit(&self) -> bool {
         let committed = self.node.raft.raft_log.committed;
         self.leads()
             && self.leader_state.as_ref().is_some_and(|leader_state| committed > leader_state.sent_commit)

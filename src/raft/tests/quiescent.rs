@@ -31,7 +31,7 @@ fn an_idle_cluster_rests_without_an_election_and_wakes_for_a_write() {
     let switch = Arc::new(Switch::default());
     let peers = idle_cluster(&switch, 3);
     wait_quiesces(&switch, 2);
-    let steps = || peers.iter().map(|peer| peer.consensus.beats()).collect::<Vec<_>>();
+    let steps = || peers.iter().map(|peer| peer.consensus.progress_counter()).collect::<Vec<_>>();
     let (term, steps_before, began) = (peers[0].consensus.status().term, steps(), Instant::now());
     wait_quiesces(&switch, 4);
     assert!(began.elapsed() > Duration::from_secs(2), "a rest is as long as announced");

@@ -98,7 +98,7 @@ pub(crate) fn refuse_cut_off(data: &Path) -> Result<()> {
 /// Determines whether an upgrade is needed, after completing or cleaning up an interrupted one.
 pub fn plan(data: &Path, options: &StoreOptions) -> Result<UpgradeNeed> {
     let finished = settle(data, options)?;
-    let Some(now) = lmdb::look(data, options)? else { return Ok(UpgradeNeed::NoData) };
+    let Some(now) = lmdb::summarise(data, options)? else { return Ok(UpgradeNeed::NoData) };
     if now.format == lmdb::FORMAT {
         return Ok(UpgradeNeed::Current { format: now.format, finished });
     }
@@ -125,11 +125,11 @@ fn settle(data: &Path, options: &StoreOptions) -> Result<Option<PathBuf>> {
     if copy.exists() && !data.exists() {
         rename(&copy, data)?;
     }
-    let current = lmdb::look(data, options)?.is_some_and(|now| now.format == lmdb::FORMAT);
+    let current = lmdb::summarise(data, options)?.is_some_and(|now| now.format == lmdb::FORMAT);
     let mut backup = None;
     if current && staging.exists() {
         // Never delete it unchecked: it may be the only copy of the old data.
-        let other = lmdb::look(&staging, options).context(format!(
+        let other = lmdb::summarise(&staging, options).context(format!(
             "{} is left from an earlier upgrade; move it away if you do not need it",
             staging.display()
         ))?;
@@ -171,7 +171,7 @@ impl UpgradePlan {
 
     /// Whether the copy holds what the data does.
     fn compare(&self, staging: &Path, options: &StoreOptions) -> Result<()> {
-        let copy = lmdb::look(staging, options)?;
+        let copy = lmdb::summarise(staging, options)?;
         let same = copy.as_ref().is_some_and(|copy| {
             (copy.format, copy.pins, copy.members, copy.local, copy.applied)
                 == (self.to, self.pins, self.members, self.records, self.applied)
@@ -222,7 +222,7 @@ mod tests {
         .expect("upgrade");
         is_new(&data);
         assert_eq!(names(&data), ["raft", "raft.format1.0"]);
-        assert_eq!(lmdb::look(&plan.backup, &TINY).expect("look").expect("data").format, 1);
+        assert_eq!(lmdb::summarise(&plan.backup, &TINY).expect("look").expect("data").format, 1);
         let again = super::plan(&data, &TINY).expect("plan");
         assert_eq!(again, UpgradeNeed::Current { format: lmdb::FORMAT, finished: None });
     }

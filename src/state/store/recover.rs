@@ -151,7 +151,7 @@ pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
 
 /// The size of the databases under `data`; `None` if there are none. Changes nothing.
 pub fn size(data: &Path, options: &StoreOptions) -> Result<Option<u64>> {
-    Ok(lmdb::look(data, options)?.map(|present| present.bytes))
+    Ok(lmdb::summarise(data, options)?.map(|present| present.bytes))
 }
 
 /// New data being made beside the old.

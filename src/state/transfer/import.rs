@@ -203,7 +203,7 @@ impl<R: Read> PinImport<R> {
                 *self.report.holders.entry(*holder).or_default() += 1;
             }
         }
-        self.report.leaks.look(pin);
+        self.report.leaks.observe(pin);
     }
 
     fn pin(&mut self, entry: ListEntry) -> Result<Option<Pin>> {

@@ -32,7 +32,7 @@ struct SharedValue {
 struct FieldValues(HashMap<u64, SharedValue>);
 
 impl FieldValues {
-    fn look(&mut self, value: u64, made: i64) {
+    fn observe(&mut self, value: u64, made: i64) {
         if self.0.len() >= MAX_COMPARED && !self.0.contains_key(&value) {
             return;
         }
@@ -57,20 +57,20 @@ pub struct LeakDetector {
 }
 
 impl LeakDetector {
-    pub(super) fn look(&mut self, pin: &Pin) {
+    pub(super) fn observe(&mut self, pin: &Pin) {
         let made = pin.timestamp.secs;
         if !pin.expire_at.is_zero() {
-            self.expiry.look(pin.expire_at.secs.unsigned_abs(), made);
+            self.expiry.observe(pin.expire_at.secs.unsigned_abs(), made);
         }
         if !pin.metadata.is_empty() {
             let pairs = pin.metadata.iter().flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()]);
-            self.metadata.look(fingerprint(pairs), made);
+            self.metadata.observe(fingerprint(pairs), made);
         }
         if !pin.origins.is_empty() {
-            self.origins.look(fingerprint(pin.origins.iter().map(AsRef::as_ref)), made);
+            self.origins.observe(fingerprint(pin.origins.iter().map(AsRef::as_ref)), made);
         }
         if let Some(source) = pin.pin_update {
-            self.update.look(fingerprint([&*source.to_bytes()]), made);
+            self.update.observe(fingerprint([&*source.to_bytes()]), made);
         }
     }
 
@@ -123,7 +123,7 @@ mod tests {
         let pins =
             [pin("b", 20, 900), pin("a", 10, 900), pin("c", 30, 900), pin("own", 40, 901), pin("", 50, 0)];
         let mut leaks = LeakDetector::default();
-        pins.iter().for_each(|pin| leaks.look(pin));
+        pins.iter().for_each(|pin| leaks.observe(pin));
         assert!(leaks.has_expiries());
         let copied: Vec<&str> =
             pins.iter().filter(|pin| leaks.is_copied_expiry(pin)).map(|pin| pin.name.as_str()).collect();
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn what_one_command_pins_may_end_together() {
         let mut leaks = LeakDetector::default();
-        [pin("a", 10, 900), pin("b", 10, 900)].iter().for_each(|pin| leaks.look(pin));
+        [pin("a", 10, 900), pin("b", 10, 900)].iter().for_each(|pin| leaks.observe(pin));
         assert!(!leaks.has_expiries());
     }
 
@@ -146,9 +146,9 @@ mod tests {
             pin
         };
         let mut leaks = LeakDetector::default();
-        [tagged(1, 0), tagged(2, 0)].iter().for_each(|pin| leaks.look(pin));
+        [tagged(1, 0), tagged(2, 0)].iter().for_each(|pin| leaks.observe(pin));
         assert!(leaks.others().is_empty());
-        [tagged(3, 900), tagged(4, 900)].iter().for_each(|pin| leaks.look(pin));
+        [tagged(3, 900), tagged(4, 900)].iter().for_each(|pin| leaks.observe(pin));
         assert_eq!(leaks.others(), [("metadata", 4)]);
     }
 }

@@ -244,19 +244,19 @@ impl PinListReader {
     fn refuse(&mut self, line: NumberedLine, why: Option<String>) {
         self.above.push((line, why));
         if self.begun || self.above.len() > MAX_HEADING {
-            self.tell(false);
+            self.emit_skipped(false);
         }
     }
 
     /// Ends the title, because the first pin was found or there will be none.
     fn begin(&mut self, with_pin: bool) {
         if !self.begun {
-            self.tell(with_pin);
+            self.emit_skipped(with_pin);
         }
     }
 
     /// Emits the recorded lines that are not pins, as titles or as errors.
-    fn tell(&mut self, are_titles: bool) {
+    fn emit_skipped(&mut self, are_titles: bool) {
         self.begun = true;
         for ((line, text), why) in std::mem::take(&mut self.above) {
             let shown = shown(&text);

@@ -278,7 +278,7 @@ impl TreeMerge {
 
     async fn place(&mut self, mut saved: SavedEntry, level: &mut FolderLevel, may_defer: bool) -> Result<()> {
         if has_expired(&mut saved.record) {
-            self.queue.tell(MergeChange::new(ChangeKind::Expired, &level.path));
+            self.queue.report_change(MergeChange::new(ChangeKind::Expired, &level.path));
             return self.note_gap().await;
         }
         let MatchedName { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
@@ -291,7 +291,7 @@ impl TreeMerge {
             !level.is_removed && !is_in_place && !is_numbered
         };
         if let Some(known) = elsewhere.filter(has_moved) {
-            self.queue.tell(MergeChange::new(ChangeKind::Moved, &level.path).with(known.path()));
+            self.queue.report_change(MergeChange::new(ChangeKind::Moved, &level.path).with(known.path()));
         }
         if let Some(twin) = twin {
             if !level.is_removed {
@@ -318,7 +318,7 @@ impl TreeMerge {
             return Ok(());
         }
         let to = Box::pin(self.destination()).await?;
-        let mut change = level.arrival();
+        let mut change = level.reported_change();
         if is_numbered {
             level.path = joined(&self.level().path, &name.text);
             change = MergeChange::new(ChangeKind::Renamed, &change.path).with(level.path.clone());
@@ -341,7 +341,7 @@ impl TreeMerge {
                 MergeTarget::At(found) => found,
                 MergeTarget::Vacant(saved) => {
                     let name = self.find(depth - 1, &saved.record)?.name;
-                    let change = self.levels[depth].arrival();
+                    let change = self.levels[depth].reported_change();
                     Box::pin(self.create(*saved, &to, name, change)).await?
                 }
                 MergeTarget::Skipped => return Err(Error::not_found("its folder could not be restored")),
@@ -502,7 +502,7 @@ impl TreeMerge {
 }
 
 impl FolderLevel {
-    fn arrival(&self) -> MergeChange {
+    fn reported_change(&self) -> MergeChange {
         MergeChange::new(
             if self.is_removed { ChangeKind::RestoredToRemoved } else { ChangeKind::Restored },
             &self.path,

@@ -51,7 +51,7 @@ impl CommitQueue {
         self.names.contains(&(folder, name.key.clone()))
     }
 
-    pub(super) fn tell(&mut self, change: MergeChange) {
+    pub(super) fn report_change(&mut self, change: MergeChange) {
         self.record(self.masked(change));
     }
 
@@ -69,7 +69,7 @@ impl CommitQueue {
     }
 
     pub(super) fn fail(&mut self, path: String, error: &Error) {
-        self.tell(MergeChange::failed(path, error));
+        self.report_change(MergeChange::failed(path, error));
     }
 
     pub(super) fn count_skipped(&mut self) {

@@ -66,7 +66,7 @@ impl TreeMerge {
             let change = |kind| MergeChange::new(kind, path).with(name.to_owned());
             match saved {
                 None => {}
-                Some(_) if is_set => self.queue.tell(change(ChangeKind::KeptSetting)),
+                Some(_) if is_set => self.queue.report_change(change(ChangeKind::KeptSetting)),
                 Some(quota @ EntrySetting::Quota(_)) => self
                     .quotas
                     .push((Op::Set(present.id, quota), self.queue.masked(change(ChangeKind::Setting)))),
@@ -78,7 +78,8 @@ impl TreeMerge {
             }
         }
         if present.access() != saved.access() {
-            self.queue.tell(MergeChange::new(ChangeKind::KeptSetting, path).with("rights".to_owned()));
+            self.queue
+                .report_change(MergeChange::new(ChangeKind::KeptSetting, path).with("rights".to_owned()));
         }
         Ok(())
     }

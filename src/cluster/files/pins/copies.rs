@@ -2,7 +2,7 @@
 
 use super::claim_check::needs_pin;
 use crate::files::{FileService, Files};
-use crate::placement::blocks::ASK_ROOTS;
+use crate::placement::blocks::ROOT_LOOKUP_TIMEOUT;
 use crate::placement::copies::{CopyCounts, HolderStatus};
 use crate::{PinOptions, ReplicaSummary, RequestStatus};
 use cid::Cid;
@@ -77,8 +77,11 @@ impl Files {
     pub(in crate::files) async fn placed_with_content(&self, pin: Pin) -> Result<Pin> {
         let FileService { local, pins, placement, .. } = &*self.service;
         let existing = local.find(&pin.cid)?;
-        let mut boards =
-            if pin.is_everywhere() { Vec::new() } else { placement.boards_with(&pin.cid, ASK_ROOTS).await };
+        let mut boards = if pin.is_everywhere() {
+            Vec::new()
+        } else {
+            placement.boards_with(&pin.cid, ROOT_LOOKUP_TIMEOUT).await
+        };
         let preferred = [&boards[..], &[local.me()]].concat();
         let mut pin = pins.placed(pin, existing.as_ref(), &preferred).await?;
         boards.retain(|board| !pin.allocations.contains(board));

@@ -19,7 +19,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 /// A full board never evicts anything removed more recently than this. It refuses writes instead.
-const SAFE_FOR: Duration = Duration::from_secs(48 * 3_600);
+const MIN_EVICTION_AGE: Duration = Duration::from_secs(48 * 3_600);
 /// November 2026, in nanoseconds since 1970. An earlier removal time must come from an unset clock.
 const EARLIEST_REMOVAL: i64 = 1_793_491_200_000_000_000;
 
@@ -62,7 +62,7 @@ pub(in crate::files) struct RetentionClock {
 impl RetentionClock {
     /// Whether a full board may evict a removed entry.
     pub(in crate::files) fn may_squeeze(&self, node: &Node) -> bool {
-        !node.terms.retention.is_protected && self.has_passed(node, SAFE_FOR)
+        !node.terms.retention.is_protected && self.has_passed(node, MIN_EVICTION_AGE)
     }
 
     /// Whether something has certainly been in Removed for this long.
@@ -113,7 +113,7 @@ impl Files {
     pub(in crate::files) async fn marks(&self, ages: &RemovalAges) -> Result<AgeMarks> {
         let longest =
             self.tree.area(ROOT)?.terms.longest_keep.max(self.tree.area(REMOVED)?.terms.longest_keep);
-        self.ages(ages, SAFE_FOR.max(self.or_default(None)).max(self.or_default(longest))).await
+        self.ages(ages, MIN_EVICTION_AGE.max(self.or_default(None)).max(self.or_default(longest))).await
     }
 
     /// Forgets the moves and former attributes that no rewind could make use of any more.
@@ -197,7 +197,7 @@ impl Files {
                     && !node.terms.retention.is_protected;
             let quota = if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin)? };
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
-                && now.has_passed(&node, SAFE_FOR);
+                && now.has_passed(&node, MIN_EVICTION_AGE);
             // The entry was removed by a board whose clock was unset. Stamp it with the current time.
             if origin.at < EARLIEST_REMOVAL && crate::files::now() >= EARLIEST_REMOVAL {
                 self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])

@@ -84,7 +84,7 @@ impl Worker for AwayReporter {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            smol::future::or(runtime::doze(POLL_INTERVAL), self.opened.wait()).await;
+            smol::future::or(runtime::sleep_approximately(POLL_INTERVAL), self.opened.wait()).await;
         }
     }
 

@@ -38,7 +38,7 @@ const REST_BUSY: u32 = 4;
 /// The multiple after a pass that moved nothing.
 const REST: u32 = 20;
 /// The longest rest while copies are being verified: the holders drop work that nobody asks about.
-const REST_VERIFYING: Duration = Duration::from_secs(60);
+const MAX_PAUSE_WHILE_VERIFYING: Duration = Duration::from_secs(60);
 /// Liveness is updated at least this often while a page is being handled.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a holder may take to report on a page. After that, its copies are unknown until the next pass.
@@ -137,7 +137,7 @@ impl PassScheduler {
         let Some(last) = &self.last else { return true };
         let may_grow = last.short || last.widened || view.pool(Vec::new()).widens();
         asked
-            || last.troubles != view.troubles()
+            || last.troubles != view.holder_states()
             || view.full.iter().any(|peer| !last.full.contains(peer))
             || may_grow && (last.candidates != names(view) || last.full != view.full)
             || last.again.is_some_and(|at| at <= Instant::now())
@@ -161,10 +161,10 @@ impl PassScheduler {
         let times = if moved { REST_BUSY } else { REST };
         let mut rest = self.pause.0.pause().max(began.elapsed() * times);
         if report.verifying > 0 {
-            rest = rest.min(REST_VERIFYING);
+            rest = rest.min(MAX_PAUSE_WHILE_VERIFYING);
         }
         self.last = Some(LastPass {
-            troubles: view.troubles(),
+            troubles: view.holder_states(),
             candidates: names(view),
             full: view.full.clone(),
             short: report.short > 0,
@@ -180,7 +180,7 @@ impl PassScheduler {
         self.pause.0.failed();
         let (now, short) = (Instant::now(), self.last.as_ref().is_some_and(|l| l.short));
         self.last = Some(LastPass {
-            troubles: view.troubles(),
+            troubles: view.holder_states(),
             candidates: names(view),
             full: view.full.clone(),
             short,
@@ -309,7 +309,7 @@ impl PlacementService {
 
     fn log_report(&self, passes: &mut PassScheduler, view: &ClusterView, report: &PassReport) {
         if report.grown > 0 {
-            let trouble = view.troubles().into_iter().filter(|(_, state)| state.is_some());
+            let trouble = view.holder_states().into_iter().filter(|(_, state)| state.is_some());
             let names: Vec<String> = trouble.map(|(peer, _)| self.local.describe(&peer)).collect();
             if names.is_empty() {
                 log::info!(target: "cluster", "{} will get new holders", counted(report.grown, "pin"));
@@ -321,11 +321,13 @@ impl PlacementService {
         if report.settled > 0 {
             log::info!(target: "cluster", "finished moving {} to new holders", counted(report.settled, "pin"));
         }
-        if report.verifying > 0 && passes.logged_verifying.is_none_or(|at| at.elapsed() >= REST_VERIFYING) {
+        if report.verifying > 0
+            && passes.logged_verifying.is_none_or(|at| at.elapsed() >= MAX_PAUSE_WHILE_VERIFYING)
+        {
             passes.logged_verifying = Some(Instant::now());
             log::info!(target: "cluster", "keeping the surplus copies of {} until the other copies are verified", counted(report.verifying, "pin"));
         }
-        let news = (report.short, view.troubles());
+        let news = (report.short, view.holder_states());
         match report.example {
             Some(cid) if passes.logged_shortage.as_ref() != Some(&news) => {
                 log::error!(
@@ -388,7 +390,7 @@ impl PlacementService {
             // Keep updating liveness, so that waiting for a slow holder does not look like a stall of the
             // leader.
             let watch = async {
-                while !liveness.look(self.metrics.readings.now_ms()) {
+                while !liveness.advance(self.metrics.readings.now_ms()) {
                     runtime::sleep(LIVENESS_INTERVAL).await;
                 }
                 Err(Error::unavailable("this peer was interrupted"))

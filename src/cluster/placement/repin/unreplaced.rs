@@ -21,7 +21,7 @@ const PAGE: usize = 5_000;
 
 /// Reports the copies that are missing because a peer is silent, if there are any. `silence` is the alert of
 /// its ping.
-pub(crate) async fn tell(service: Arc<PlacementService>, silence: Alert) {
+pub(crate) async fn report_unreplaced(service: Arc<PlacementService>, silence: Alert) {
     let Ok(peer) = silence.metric.peer.parse::<PeerId>() else { return };
     match service.short_without(peer).await {
         Ok((0, _)) => {}

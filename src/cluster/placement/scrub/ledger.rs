@@ -14,11 +14,11 @@ const FORMAT: u32 = 1;
 /// slice.
 const PERIOD: Duration = Duration::from_secs(28 * 24 * 3_600);
 /// Running time between two slices of such a pass.
-const SLICE: Duration = Duration::from_secs(24 * 3_600);
+const SLICE_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 /// The running time is saved this often, so that it adds up on a board that loses power every day.
-const CHECKPOINT: Duration = Duration::from_secs(3_600);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The pause after a failure, if the pass has to end.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// A pass in the background begins its walk of the pins at most this many times.
 const WALK_ATTEMPTS: u8 = 3;
 /// A disk is judged by this many passes, including the current one.
@@ -114,15 +114,15 @@ impl ScrubPass {
         if self.has_work() && !has_failed {
             Duration::ZERO
         } else if self.must_end() {
-            RETRY
+            RETRY_DELAY
         } else {
-            Duration::from_secs(CHECKPOINT.as_secs() - self.seconds % CHECKPOINT.as_secs())
+            Duration::from_secs(CHECKPOINT_INTERVAL.as_secs() - self.seconds % CHECKPOINT_INTERVAL.as_secs())
         }
     }
 
     /// How many slices should be done by now.
     pub(super) fn slices_due(&self) -> u64 {
-        self.seconds / SLICE.as_secs()
+        self.seconds / SLICE_INTERVAL.as_secs()
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -266,7 +266,7 @@ mod tests {
         let mut pass = ScrubPass { requested: true, ..ScrubPass::default() };
         assert_eq!(pass.begin_slice(1_000), None);
         assert!((0..=WALK_ATTEMPTS).all(|_| pass.begin_walk() == Some(Pace::Full)));
-        assert_eq!(pass.pause(true), RETRY);
+        assert_eq!(pass.pause(true), RETRY_DELAY);
     }
 
     #[test]

@@ -10,7 +10,7 @@
 //! 1. If a peer has already served the want's session, it gets a want-block at once.
 //! 2. Otherwise every peer gets a want-have, and the first to answer "have" gets the want-block. If only one
 //!    peer is connected, it gets the want-block directly.
-//! 3. If that peer answers "don't have", or sends no block for [`STALL`], the next holder is asked, or else
+//! 3. If that peer answers "don't have", or sends no block for [`STALL_TIMEOUT`], the next holder is asked, or else
 //!    every peer that has not been asked yet.
 //! 4. If no peer has the block, the want stays in their ledgers and is sent to each new peer, until the block
 //!    arrives or the last waiter leaves. A want never fails here; callers apply their own timeout.
@@ -32,11 +32,11 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 /// A peer that was asked for blocks and has sent none for this long is passed over for another one.
-pub const STALL: Duration = Duration::from_secs(8);
-/// [`STALL`] for peers in another zone.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(8);
+/// [`STALL_TIMEOUT`] for peers in another zone.
 const FAR_STALL_TIMEOUT: Duration = Duration::from_secs(45);
 /// How often each peer is sent the full want-list, which restores wants that it dropped at its limits.
-pub const REFRESH: Duration = Duration::from_secs(60);
+pub const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// Blocks that a peer may send beyond one per want, since cancels and blocks can cross in transit.
 pub const UNASKED_BLOCKS: u64 = 256;
 /// How many blocks from other zones are remembered as being on their way to the store.
@@ -184,7 +184,7 @@ impl Client {
     /// already answered "don't have", if both want the block and this node has the lower id, or if the block
     /// has just arrived.
     pub fn fetches_for(&self, us: &PeerId, peer: &PeerId, cid: &Cid, now: Instant) -> bool {
-        let is_receiving = self.progress.is_some_and(|at| now.duration_since(at) < STALL);
+        let is_receiving = self.progress.is_some_and(|at| now.duration_since(at) < STALL_TIMEOUT);
         self.zones.near.contains(peer)
             && self.full_at.is_none_or(|at| now.duration_since(at) >= FAR_STALL_TIMEOUT)
             && match self.wants.get(cid) {
@@ -404,7 +404,7 @@ impl Client {
             .filter(|(p, v)| {
                 v.loading > 0
                     && now.duration_since(v.progress)
-                        >= if self.zones.far.contains(p) { FAR_STALL_TIMEOUT } else { STALL }
+                        >= if self.zones.far.contains(p) { FAR_STALL_TIMEOUT } else { STALL_TIMEOUT }
             })
             .map(|(p, _)| *p)
             .collect();
@@ -429,7 +429,7 @@ impl Client {
         let old: Vec<PeerId> = self
             .peers
             .iter()
-            .filter(|(_, v)| !v.told.is_empty() && now.duration_since(v.refreshed) >= REFRESH)
+            .filter(|(_, v)| !v.told.is_empty() && now.duration_since(v.refreshed) >= REFRESH_INTERVAL)
             .map(|(p, _)| *p)
             .collect();
         for peer in old {
@@ -488,7 +488,7 @@ impl Client {
         let (peers, zones) = (&self.peers, &self.zones);
         want.near_only = want.near_only.filter(|since| {
             let is_awaited = |p| peers.contains_key(p) && !want.without.contains(p);
-            zones.near.iter().any(is_awaited) && (is_backlogged || now.duration_since(*since) < STALL)
+            zones.near.iter().any(is_awaited) && (is_backlogged || now.duration_since(*since) < STALL_TIMEOUT)
         });
         let may_cross = want.near_only.is_none();
         let may_ask = |p: &PeerId| may_cross || !zones.far.contains(p);
@@ -606,7 +606,7 @@ mod tests {
         }
 
         /// Drains the peer's outbox. A kind of `None` is a cancel.
-        fn told(&mut self, peer: &PeerId) -> Vec<(Cid, Option<WantKind>)> {
+        fn drain_outbox(&mut self, peer: &PeerId) -> Vec<(Cid, Option<WantKind>)> {
             let entries = self.client.take(peer, 1000, self.now).map(|(e, _)| e).unwrap_or_default();
             entries.iter().map(|e| (e.cid, (!e.cancel).then_some(e.kind))).collect()
         }
@@ -627,11 +627,11 @@ mod tests {
         let ([near, far, _], [first, second]) = (peers(), [b"1", b"2"].map(|data| raw_cid(data)));
         let mut bench = in_zones(near, far);
         let _waiters = [first, second].map(|cid| bench.want(cid));
-        assert_eq!((bench.told(&near).len(), bench.told(&far)), (2, vec![]));
+        assert_eq!((bench.drain_outbox(&near).len(), bench.drain_outbox(&far)), (2, vec![]));
         bench.client.dont_have(&near, &first, bench.now);
-        assert_eq!(bench.told(&far), [(first, Some(Block))]);
-        bench.client.tick(bench.now + STALL);
-        assert_eq!(bench.told(&far), [(second, Some(Block))]);
+        assert_eq!(bench.drain_outbox(&far), [(first, Some(Block))]);
+        bench.client.tick(bench.now + STALL_TIMEOUT);
+        assert_eq!(bench.drain_outbox(&far), [(second, Some(Block))]);
     }
 
     #[test]
@@ -652,7 +652,7 @@ mod tests {
         at_high.client.block(Some(&far), &cid, &Bytes::from_static(b"1"));
         at_high.client.count(&far, 1, true, now);
         assert!(at_high.client.fetches_for(&high, &low, &cid, now), "it is about to store it");
-        assert!(!at_high.client.fetches_for(&high, &low, &cid, now + STALL));
+        assert!(!at_high.client.fetches_for(&high, &low, &cid, now + STALL_TIMEOUT));
         assert!(at_high.client.will_not_store(&cid));
         assert!(!at_high.client.fetches_for(&high, &low, &cid, now), "it has only read it");
         at_low.client.store_is_full(now);
@@ -666,19 +666,19 @@ mod tests {
         let cid = raw_cid(b"1");
         let (_, mut receiver) = bench.want(cid);
         for peer in [&a, &b, &c] {
-            assert_eq!(bench.told(peer), [(cid, Some(Have))]);
+            assert_eq!(bench.drain_outbox(peer), [(cid, Some(Have))]);
         }
         bench.client.dont_have(&a, &cid, bench.now);
         bench.client.have(&b, &cid, bench.now);
         bench.client.have(&c, &cid, bench.now);
-        assert_eq!(bench.told(&b), [(cid, Some(Block))], "the first that has it");
-        assert_eq!(bench.told(&c), [], "never two at the same time");
+        assert_eq!(bench.drain_outbox(&b), [(cid, Some(Block))], "the first that has it");
+        assert_eq!(bench.drain_outbox(&c), [], "never two at the same time");
         let data = Bytes::from_static(b"1");
         assert!(bench.client.block(Some(&b), &cid, &data));
         assert_eq!(receiver.try_recv().expect("open"), Some(data.clone()));
-        assert_eq!(bench.told(&a), [(cid, None)], "a still keeps our want: cancelled");
-        assert_eq!(bench.told(&b), [], "b dropped it by answering");
-        assert_eq!(bench.told(&c), [], "c dropped it by saying have");
+        assert_eq!(bench.drain_outbox(&a), [(cid, None)], "a still keeps our want: cancelled");
+        assert_eq!(bench.drain_outbox(&b), [], "b dropped it by answering");
+        assert_eq!(bench.drain_outbox(&c), [], "c dropped it by saying have");
         assert!(bench.client.is_idle());
         assert!(!bench.client.block(Some(&b), &cid, &data), "a second copy is not wanted");
     }
@@ -691,20 +691,24 @@ mod tests {
         let _one = bench.want(first);
         bench.client.have(&a, &first, bench.now);
         for peer in [&a, &b, &c] {
-            bench.told(peer);
+            bench.drain_outbox(peer);
         }
         bench.client.block(Some(&a), &first, &Bytes::from_static(b"1"));
         for peer in [&a, &b, &c] {
-            bench.told(peer);
+            bench.drain_outbox(peer);
         }
         let _two = bench.want(second);
-        assert_eq!(bench.told(&a), [(second, Some(Block))]);
-        assert_eq!((bench.told(&b), bench.told(&c)), (vec![], vec![]), "others are left alone");
+        assert_eq!(bench.drain_outbox(&a), [(second, Some(Block))]);
+        assert_eq!(
+            (bench.drain_outbox(&b), bench.drain_outbox(&c)),
+            (vec![], vec![]),
+            "others are left alone"
+        );
         bench.client.dont_have(&a, &second, bench.now);
-        assert_eq!(bench.told(&b), [(second, Some(Have))]);
-        assert_eq!(bench.told(&c), [(second, Some(Have))]);
+        assert_eq!(bench.drain_outbox(&b), [(second, Some(Have))]);
+        assert_eq!(bench.drain_outbox(&c), [(second, Some(Have))]);
         bench.client.have(&c, &second, bench.now);
-        assert_eq!(bench.told(&c), [(second, Some(Block))]);
+        assert_eq!(bench.drain_outbox(&c), [(second, Some(Block))]);
     }
 
     #[test]
@@ -713,9 +717,9 @@ mod tests {
         let mut bench = Bench::new(&[a]);
         let cid = raw_cid(b"1");
         let _w = bench.want(cid);
-        assert_eq!(bench.told(&a), [(cid, Some(Block))]);
+        assert_eq!(bench.drain_outbox(&a), [(cid, Some(Block))]);
         bench.client.dont_have(&a, &cid, bench.now);
-        assert_eq!(bench.told(&a), [], "it keeps the want, and sends the block when it comes");
+        assert_eq!(bench.drain_outbox(&a), [], "it keeps the want, and sends the block when it comes");
         assert!(bench.client.block(Some(&a), &cid, &Bytes::from_static(b"1")));
     }
 
@@ -728,10 +732,10 @@ mod tests {
         bench.client.have(&a, &first, bench.now);
         bench.client.have(&b, &first, bench.now);
         bench.client.block(Some(&a), &first, &Bytes::from_static(b"first"));
-        bench.told(&a);
-        bench.told(&b);
+        bench.drain_outbox(&a);
+        bench.drain_outbox(&b);
         let _more: Vec<_> = (0..10u8).map(|n| bench.want(raw_cid(&[n]))).collect();
-        assert_eq!((bench.told(&a).len(), bench.told(&b).len()), (5, 5));
+        assert_eq!((bench.drain_outbox(&a).len(), bench.drain_outbox(&b).len()), (5, 5));
     }
 
     #[test]
@@ -740,14 +744,14 @@ mod tests {
         let mut bench = Bench::new(&[a]);
         let cid = raw_cid(b"1");
         let ((one, _r1), (two, _r2)) = (bench.want(cid), bench.want(cid));
-        assert_eq!(bench.told(&a).len(), 1, "one want for two waiters");
+        assert_eq!(bench.drain_outbox(&a).len(), 1, "one want for two waiters");
         bench.client.remove_waiter(&cid, one);
-        assert_eq!(bench.told(&a), []);
+        assert_eq!(bench.drain_outbox(&a), []);
         bench.client.remove_waiter(&cid, two);
-        assert_eq!(bench.told(&a), [(cid, None)]);
+        assert_eq!(bench.drain_outbox(&a), [(cid, None)]);
         let (three, _r3) = bench.want(cid);
         bench.client.remove_waiter(&cid, three);
-        assert_eq!(bench.told(&a), [], "want and cancel between two messages: nothing to say");
+        assert_eq!(bench.drain_outbox(&a), [], "want and cancel between two messages: nothing to say");
         assert!(bench.client.peers[&a].told.is_empty(), "nothing kept");
     }
 
@@ -758,15 +762,15 @@ mod tests {
         let cid = raw_cid(b"1");
         let _w = bench.want(cid);
         bench.client.have(&a, &cid, bench.now);
-        assert_eq!(bench.told(&a), [(cid, Some(Block))]);
-        assert_eq!(bench.told(&b), [(cid, Some(Have))]);
+        assert_eq!(bench.drain_outbox(&a), [(cid, Some(Block))]);
+        assert_eq!(bench.drain_outbox(&b), [(cid, Some(Have))]);
         bench.client.peer_up(c, bench.now);
-        assert_eq!(bench.told(&c), [], "a is serving it");
+        assert_eq!(bench.drain_outbox(&c), [], "a is serving it");
         bench.client.peer_down(&a, bench.now);
-        assert_eq!(bench.told(&c), [(cid, Some(Have))]);
+        assert_eq!(bench.drain_outbox(&c), [(cid, Some(Have))]);
         let d = PeerId::random();
         bench.client.peer_up(d, bench.now);
-        assert_eq!(bench.told(&d), [(cid, Some(Have))]);
+        assert_eq!(bench.drain_outbox(&d), [(cid, Some(Have))]);
     }
 
     #[test]
@@ -777,14 +781,14 @@ mod tests {
         let _w = bench.want(cid);
         bench.client.have(&a, &cid, bench.now);
         bench.client.have(&b, &cid, bench.now);
-        assert_eq!(bench.told(&a), [(cid, Some(Block))]);
-        bench.told(&b);
-        bench.now += STALL - Duration::from_millis(1);
+        assert_eq!(bench.drain_outbox(&a), [(cid, Some(Block))]);
+        bench.drain_outbox(&b);
+        bench.now += STALL_TIMEOUT - Duration::from_millis(1);
         bench.client.tick(bench.now);
-        assert_eq!(bench.told(&b), []);
+        assert_eq!(bench.drain_outbox(&b), []);
         bench.now += Duration::from_millis(2);
         bench.client.tick(bench.now);
-        assert_eq!(bench.told(&b), [(cid, Some(Block))]);
+        assert_eq!(bench.drain_outbox(&b), [(cid, Some(Block))]);
         let (entries, full) = bench.client.take(&a, 10, bench.now).expect("again");
         assert_eq!((entries.len(), entries[0].kind, full), (1, Block, true));
     }
@@ -794,16 +798,16 @@ mod tests {
         let [a, ..] = peers();
         let mut bench = Bench::new(&[a]);
         let _w: Vec<_> = (0..5u8).map(|n| bench.want(raw_cid(&[n]))).collect();
-        assert_eq!(bench.told(&a).len(), 5);
-        assert_eq!(bench.told(&a).len(), 0);
+        assert_eq!(bench.drain_outbox(&a).len(), 5);
+        assert_eq!(bench.drain_outbox(&a).len(), 0);
         bench.client.repeat(&a, bench.now);
         assert_eq!(bench.client.woken(), [a]);
         let (entries, full) = bench.client.take(&a, 1000, bench.now).expect("list");
         assert_eq!((entries.len(), full), (5, true));
-        bench.now += REFRESH;
+        bench.now += REFRESH_INTERVAL;
         bench.client.peers.get_mut(&a).expect("peer").loading = 0;
         bench.client.tick(bench.now);
-        assert_eq!(bench.told(&a).len(), 5, "and again after the refresh time");
+        assert_eq!(bench.drain_outbox(&a).len(), 5, "and again after the refresh time");
     }
 
     #[test]
@@ -826,7 +830,7 @@ mod tests {
         let [a, ..] = peers();
         let mut bench = Bench::new(&[a]);
         let _w = bench.want(raw_cid(b"1"));
-        bench.told(&a);
+        bench.drain_outbox(&a);
         assert!(bench.client.count(&a, UNASKED_BLOCKS + 1, false, bench.now));
         assert!(!bench.client.count(&a, 1, false, bench.now));
     }

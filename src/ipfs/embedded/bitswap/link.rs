@@ -69,7 +69,7 @@ pub const RETRY_MIN: Duration = Duration::from_secs(1);
 /// Longest pause after failed streams.
 pub const RETRY_MAX: Duration = Duration::from_secs(60);
 /// A peer that sent garbage, or blocks nobody asked for, is ignored this long.
-pub const BAN: Duration = Duration::from_secs(60);
+pub const BAN_DURATION: Duration = Duration::from_secs(60);
 /// Buffer of a reader: small messages come together.
 const READ_BUFFER: usize = 8 << 10;
 
@@ -424,15 +424,15 @@ impl Shared {
         drop(ended);
     }
 
-    /// Disconnects a misbehaving peer and ignores it for [`BAN`].
+    /// Disconnects a misbehaving peer and ignores it for [`BAN_DURATION`].
     fn ban(&self, peer: PeerId, why: &Error) {
         let level = if self.host.backlog().is_some() { log::Level::Debug } else { log::Level::Warn };
-        log::log!(target: "bitswap", level, "dropping {peer} for {BAN:?}: {why}");
+        log::log!(target: "bitswap", level, "dropping {peer} for {BAN_DURATION:?}: {why}");
         let now = Instant::now();
         let entry = {
             let mut state = self.state.lock();
             if state.banned.len() < MAX_PEERS {
-                state.banned.insert(peer, now + BAN);
+                state.banned.insert(peer, now + BAN_DURATION);
             }
             state.client.peer_down(&peer, now);
             state.wake();

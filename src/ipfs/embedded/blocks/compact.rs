@@ -120,7 +120,7 @@ impl BlockStore {
             || policy == CopyPolicy::NoHoles && policy.is_worth_copying(&victim.account, victim.length);
         if !(is_sealed && skip_punching && self.has_room_for(&victim, WritePurpose::Blocks).await) {
             if victim.has_new_garbage() {
-                victim.account.hollow += self.hollow(victim.number).await?;
+                victim.account.hollow += self.punch_holes(victim.number).await?;
             }
             if !policy.is_worth_copying(&victim.account, victim.length) {
                 return Ok(0);
@@ -133,7 +133,7 @@ impl BlockStore {
             // Something else used up the space. The originals of the blocks copied so far can still be freed.
             Err(error) if error.kind() == Kind::Full => {
                 self.commit().await?;
-                victim.account.hollow += self.hollow(victim.number).await?;
+                victim.account.hollow += self.punch_holes(victim.number).await?;
                 Ok(policy.dead_in(&victim.account, victim.length))
             }
             moved => moved.map(|()| 0),
@@ -146,7 +146,7 @@ impl BlockStore {
     }
 
     /// Punches holes over the dead records of a segment. Returns the bytes freed.
-    pub(super) async fn hollow(&self, segment: u32) -> Result<u64> {
+    pub(super) async fn punch_holes(&self, segment: u32) -> Result<u64> {
         let shared = self.shared.clone();
         let gaps = runtime::unblock(move || gaps_in(&shared, segment)).await?;
         let (mut freed, mut dead) = (0, 0);

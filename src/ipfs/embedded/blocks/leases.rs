@@ -175,7 +175,7 @@ impl Leases {
     }
 
     /// Records that a pin was removed, so there may be new garbage.
-    pub(super) fn litter(&mut self) {
+    pub(super) fn note_garbage(&mut self) {
         self.litter = true;
     }
 

@@ -185,7 +185,8 @@ impl BlockStore {
         while let Err(error) = self.migrate().await {
             let cause = if error.kind() == Kind::Full { "needs more room" } else { "has failed" };
             log::warn!("migrating the block index {cause}, and will be tried again: {error}");
-            smol::future::or(self.shared.compacted.wait(), runtime::doze(RETRY_INTERVAL)).await;
+            smol::future::or(self.shared.compacted.wait(), runtime::sleep_approximately(RETRY_INTERVAL))
+                .await;
         }
     }
 

@@ -532,8 +532,8 @@ impl BlockStore {
     }
 
     /// Records that a pin was removed, so there may be new garbage.
-    pub(crate) fn litter(&self) {
-        self.shared.leases.lock().litter();
+    pub(crate) fn note_garbage(&self) {
+        self.shared.leases.lock().note_garbage();
     }
 
     /// Whether a collection may find anything.

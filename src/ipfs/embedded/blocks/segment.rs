@@ -384,7 +384,7 @@ impl Segment {
     }
 
     /// Punches a hole over the whole pages in a range, which then read as zeros.
-    pub(super) fn hollow(&self, range: &Range<u64>) -> std::io::Result<()> {
+    pub(super) fn punch_holes(&self, range: &Range<u64>) -> std::io::Result<()> {
         let (from, to) = (range.start.next_multiple_of(PAGE), range.end / PAGE * PAGE);
         if from < to {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

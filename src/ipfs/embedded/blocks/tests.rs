@@ -521,7 +521,7 @@ fn dead_blocks_give_their_room_back_in_place() {
     let (before, length) = (room(), std::fs::metadata(&first).unwrap().len());
     let used = store.usage().bytes;
     for segment in 1..=3 {
-        block_on(store.hollow(segment)).unwrap();
+        block_on(store.punch_holes(segment)).unwrap();
     }
     assert!(room() + 8_192 <= before, "{} of {before} bytes", room());
     assert_eq!(std::fs::metadata(&first).unwrap().len(), length);

@@ -253,7 +253,7 @@ impl BlockWriter {
                 drop(reply.send(self.relocate(blocks, are_checked)))
             }
             WriterOp::Hollow { segment, gaps, dead, reply } => {
-                drop(reply.send(self.hollow(segment, &gaps, dead)))
+                drop(reply.send(self.punch_holes(segment, &gaps, dead)))
             }
             WriterOp::PruneIndex { reply } => drop(reply.send(self.prune_index())),
             WriterOp::Adopt { records, reply } => drop(reply.send(self.adopt(records))),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const MAX_NEW_KEYS: usize = REGIONS;
 /// Keys that stay queued after an overflow, since the newest may have been added separately from the bulk.
 const NEW_KEYS_OF_BULK: usize = 2;
-const RETRY: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(1_800));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(1_800));
 
 /// The greatest goes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ struct RegionState {
     backoff: Backoff,
 }
 
-const SETTLED: RegionState = RegionState { has_unannounced: false, retry_at: None, backoff: RETRY };
+const SETTLED: RegionState = RegionState { has_unannounced: false, retry_at: None, backoff: RETRY_BACKOFF };
 
 pub(super) struct Queue {
     new_keys: BTreeSet<NewKey>,

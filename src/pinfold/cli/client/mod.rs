@@ -395,7 +395,7 @@ impl Client {
     }
 
     fn tls_failure(&self, endpoint: &Endpoint, error: &std::io::Error) -> String {
-        match tls::trouble(error) {
+        match tls::explain_certificate_error(error) {
             Some(trouble) if self.trust == ServerTrust::System => trouble + &self.login_advice(endpoint),
             Some(_) => format!(
                 "the certificate is not one that was accepted at the login, or has expired{}",

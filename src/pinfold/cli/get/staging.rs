@@ -46,7 +46,10 @@ impl StagingFolder {
             rustix::fs::open(&path, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
                 .map(File::from);
         let is_ours = |folder: &File| {
-            is_new || folder.metadata().is_ok_and(|about| about.uid() == rustix::process::geteuid().as_raw())
+            is_new
+                || folder
+                    .metadata()
+                    .is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw())
         };
         let lock = lock.ok().filter(is_ours).ok_or_else(|| taken("is in the way; remove it"))?;
         if flock(&lock, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK) {

@@ -56,7 +56,7 @@ fn lines(out: &mut String, name: &str, function: &str, entry: &CommandEntry, ent
     let begin = format!("complete -c {name} -n \"{function}_at '{}'\"", entry.words());
     let _ = writeln!(out, "\n# {}", if entry.path.is_empty() { name.to_owned() } else { entry.words() });
     for child in &entry.children {
-        let _ = writeln!(out, "{begin} -a {} -d {}", child.name, quoted(child.about));
+        let _ = writeln!(out, "{begin} -a {} -d {}", child.name, quoted(child.summary));
     }
     for shown in &entry.flags {
         let mut line = begin.clone();

@@ -12,10 +12,10 @@ use pinfold_config as config;
 
 pub(super) fn program(program_name: ProgramName) -> String {
     let name = program_name.name();
-    let (about, details) = help::about(program_name);
+    let (summary, details) = help::summary(program_name);
     let mut page = Page::begin(name, 1, RELEASE);
     page.section("NAME");
-    page.text(&format!("{name} - {about}"));
+    page.text(&format!("{name} - {summary}"));
     page.section("SYNOPSIS");
     page.alone(&format!(
         "{} [{} ...] {} [{} ...] [{} ...]",
@@ -88,7 +88,7 @@ fn command(page: &mut Page, program: &str, entry: &CommandEntry) {
     let words: Vec<&str> = entry.path.iter().map(|c| c.name).collect();
     page.sub(&words.join(" "));
     page.alone(&usage(program, &words, command));
-    page.paragraph(&sentence(command.about));
+    page.paragraph(&sentence(command.summary));
     if !command.details.is_empty() {
         page.paragraph(command.details);
     }

@@ -26,7 +26,7 @@ fn at(out: &mut String, function: &str, entries: &[CommandEntry]) {
         if !entry.children.is_empty() {
             out.push_str("    children=(\n");
             for child in &entry.children {
-                let _ = writeln!(out, "      {}", described(child.name, child.about));
+                let _ = writeln!(out, "      {}", described(child.name, child.summary));
             }
             out.push_str("    )\n");
         }

@@ -110,11 +110,14 @@ impl<'a> PinSender<'a> {
     pub fn tell_missing(&self, pin: &Cid, blocks: usize) -> io::Result<()> {
         match blocks {
             0 => Ok(()),
-            _ => self.tell(pin, &format!("at least {}, which its archive lacks", counted(blocks, "block"))),
+            _ => self.report_missing(
+                pin,
+                &format!("at least {}, which its archive lacks", counted(blocks, "block")),
+            ),
         }
     }
 
-    fn tell(&self, pin: &Cid, why: &str) -> io::Result<()> {
+    fn report_missing(&self, pin: &Cid, why: &str) -> io::Result<()> {
         self.progress.print(|| writeln!(io::stderr(), "not restored: {pin}: {}", plain(why)))
     }
 
@@ -160,7 +163,7 @@ impl<'a> PinSender<'a> {
                 done.extend(pin.content.is_some().then_some(key));
                 continue;
             };
-            self.tell(&pin.cid, error.message())?;
+            self.report_missing(&pin.cid, error.message())?;
             let sent = &mut self.sent;
             // A board of an earlier release takes nothing of a damaged archive.
             if error.kind() == Kind::Corrupt {

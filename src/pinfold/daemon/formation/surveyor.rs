@@ -157,8 +157,8 @@ impl Surveyor {
     }
 
     /// Returns when there is another peer to ask.
-    pub(super) async fn news(&self) {
-        smol::future::or(self.news.wait(), self.nearby.news()).await;
+    pub(super) async fn until_new_peer(&self) {
+        smol::future::or(self.news.wait(), self.nearby.until_new_peer()).await;
     }
 
     /// Asks the connected peers, except for `members`. The others are dialled in the background, for the next

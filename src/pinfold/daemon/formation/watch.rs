@@ -129,10 +129,10 @@ impl Worker for FormationWatch {
                     smol::future::or(self.consensus.next_change(), runtime::sleep(FORMING_INTERVAL)).await
                 }
                 (false, true) => runtime::sleep(FORMING_INTERVAL).await,
-                (false, false) => runtime::doze(INTERVAL).await,
+                (false, false) => runtime::sleep_approximately(INTERVAL).await,
             }
         };
-        smol::future::or(self.surveyor.news(), pause).await;
+        smol::future::or(self.surveyor.until_new_peer(), pause).await;
     }
 
     async fn work(&mut self) -> Result<()> {

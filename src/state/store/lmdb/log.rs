@@ -294,8 +294,8 @@ impl LmdbLog {
     }
 
     #[cfg(test)]
-    pub(super) fn pretend(&self, free: u64) {
-        self.env.space().pretend(free);
+    pub(super) fn fake_free_space(&self, free: u64) {
+        self.env.space().fake_free_space(free);
     }
 }
 

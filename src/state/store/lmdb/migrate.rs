@@ -88,7 +88,7 @@ fn format<const N: usize>(env: &Environment<N>, at: usize, what: &str, dir: &Pat
 }
 
 /// Looks at the environments under `data` without changing them; `None` where there are none.
-pub(crate) fn look(data: &Path, options: &StoreOptions) -> Result<Option<Present>> {
+pub(crate) fn summarise(data: &Path, options: &StoreOptions) -> Result<Option<Present>> {
     let opened = open(data, options)?;
     let mut present = Present {
         format: FORMAT,

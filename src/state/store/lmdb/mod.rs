@@ -22,7 +22,7 @@ mod tests;
 pub use log::LmdbLog;
 #[cfg(test)]
 pub(crate) use migrate::stamp;
-pub(crate) use migrate::{copy, copy_state, look};
+pub(crate) use migrate::{copy, copy_state, summarise};
 pub use state::LmdbState;
 
 use crate::compat;

@@ -102,7 +102,7 @@ impl SpaceMonitor {
 
     /// Fakes the amount of free space from now on, with an uncapped reserve.
     #[cfg(test)]
-    pub(super) fn pretend(&self, free: u64) {
+    pub(super) fn fake_free_space(&self, free: u64) {
         // Date the sample in the future, so that it does not expire.
         let always = Instant::now() + Duration::from_secs(3_600);
         *self.seen.lock() = Some((always, SpaceSample { free, reserve: self.reserve }));

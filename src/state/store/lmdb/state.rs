@@ -152,8 +152,8 @@ impl LmdbState {
     }
 
     #[cfg(test)]
-    pub(super) fn pretend(&self, free: u64) {
-        self.shared.read().env.space().pretend(free);
+    pub(super) fn fake_free_space(&self, free: u64) {
+        self.shared.read().env.space().fake_free_space(free);
     }
 
     #[cfg(test)]

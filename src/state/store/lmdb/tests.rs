@@ -210,21 +210,21 @@ fn a_nearly_full_disk_refuses_new_work_first_and_writes_last() {
     let dir = tempfile::tempdir().expect("tempdir");
     let store = open_state(dir.path(), &StoreOptions { reserve: 4_000, ..TINY }).expect("open");
     assert_eq!(store.full(), None);
-    store.pretend(3_000);
+    store.fake_free_space(3_000);
     assert!(store.full().expect("full").contains("free some space"));
     store.write(batch(1, &[(Table::Pins, "a", Some("1"))])).expect("what is agreed on is still written");
-    store.pretend(200);
+    store.fake_free_space(200);
     assert_eq!(store.write(batch(2, &[(Table::Pins, "b", Some("1"))])).expect_err("full").kind(), Kind::Full);
     assert_eq!((store.applied(), store.count(Table::Pins)), (at(1), 1));
 
     let dir = tempfile::tempdir().expect("tempdir");
     let mut log = open_log(dir.path(), &StoreOptions { reserve: 4_000, ..TINY }).expect("open");
     append(&mut log, vec![entry(1, 1, "a")]);
-    log.pretend(200);
+    log.fake_free_space(200);
     let more = LogBatch { entries: vec![entry(2, 1, "b")], ..LogBatch::default() };
     assert_eq!(log.append(more.clone()).expect_err("full").kind(), Kind::Full);
     assert_eq!(log.last_index(), 1);
-    log.pretend(9_000);
+    log.fake_free_space(9_000);
     log.append(more).expect("there is room again");
     assert_eq!(log.last_index(), 2);
 }

@@ -130,9 +130,9 @@ fn resetting(entry: &Entry, then: &OwnSettings, is_top: bool) -> Vec<Op> {
 impl RewindPlanner<'_> {
     fn find_returning(&mut self) -> Result<()> {
         for id in self.timeline.displaced() {
-            let PastState::Kept(place) = self.timeline.fate(id)? else { continue };
+            let PastState::Kept(place) = self.timeline.past_state(id)? else { continue };
             let Some(trip) = &place.return_trip else { continue };
-            let PastState::Kept(folder) = self.timeline.fate(trip.former.folder)? else { continue };
+            let PastState::Kept(folder) = self.timeline.past_state(trip.former.folder)? else { continue };
             let wanted = self.wanted.entry(folder.node.id).or_default();
             let best = wanted.entry(Name::new(&trip.former.name)?.key).or_insert(place.clone());
             if best.node.created < place.node.created {
@@ -167,7 +167,7 @@ impl RewindPlanner<'_> {
                 EntryVerdict::Goes
             }
         } else if self.timeline.has_moved(id) {
-            match self.timeline.fate(id)? {
+            match self.timeline.past_state(id)? {
                 PastState::Kept(place) if place.node.id != node.id => EntryVerdict::Goes,
                 PastState::Absent => EntryVerdict::Goes,
                 PastState::Kept(_) | PastState::Elsewhere => EntryVerdict::Stays,

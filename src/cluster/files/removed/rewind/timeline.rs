@@ -160,7 +160,7 @@ impl<'f> Timeline<'f> {
             Some(_) if is_rewound => true,
             Some(former) => {
                 matches!(
-                    (self.fate(original)?, self.fate(former.folder)?),
+                    (self.past_state(original)?, self.past_state(former.folder)?),
                     (PastState::Elsewhere, PastState::Kept(_))
                 )
             }
@@ -288,7 +288,7 @@ impl<'f> Timeline<'f> {
         )
     }
 
-    pub(super) fn fate(&mut self, id: EntryId) -> Result<PastState> {
+    pub(super) fn past_state(&mut self, id: EntryId) -> Result<PastState> {
         // Resolve ancestors first. The provisional state breaks cycles, which expired records can cause.
         let mut open = Vec::new();
         let mut next = id;

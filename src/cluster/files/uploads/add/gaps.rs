@@ -1,7 +1,7 @@
 //! Whether the boards together have all of a DAG.
 
 use crate::files::FileService;
-use crate::placement::blocks::ASK_ROOTS;
+use crate::placement::blocks::ROOT_LOOKUP_TIMEOUT;
 use cid::Cid;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::budget::BUDGET;
@@ -84,7 +84,7 @@ impl FileService {
 
     async fn if_missing(&self, blocks: &dyn BlockGetter, cid: Cid) -> Result<Option<Cid>> {
         let is_missing = blocks.size(&cid).await?.is_none()
-            && self.placement.boards_with(&cid, ASK_ROOTS).await.is_empty();
+            && self.placement.boards_with(&cid, ROOT_LOOKUP_TIMEOUT).await.is_empty();
         Ok(is_missing.then_some(cid))
     }
 }

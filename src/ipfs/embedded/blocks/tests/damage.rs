@@ -151,7 +151,7 @@ fn a_damaged_record_head_does_not_get_its_block_emptied_or_keep_its_file() {
     // The hash in the first record's head.
     let byte = std::fs::read(&path).unwrap()[40];
     File::options().write(true).open(&path).unwrap().write_all_at(&[byte ^ 1], 40).unwrap();
-    block_on(store.hollow(1)).unwrap();
+    block_on(store.punch_holes(1)).unwrap();
     block_on(store.compact()).unwrap();
     assert!(store.get(&blocks[0].0).unwrap() == Some(blocks[0].1.clone()) && !path.exists());
 }
@@ -322,6 +322,6 @@ fn a_block_file_that_could_not_be_read_through_is_neither_emptied_nor_deleted() 
     let content = || std::fs::read(folder.path().join(segment::name_of(1))).unwrap();
     let before = content();
     remove(&store, &blocks()).unwrap();
-    block_on(store.hollow(1)).and(block_on(store.compact())).unwrap();
+    block_on(store.punch_holes(1)).and(block_on(store.compact())).unwrap();
     assert!(content() == before);
 }

@@ -132,7 +132,7 @@ impl BlockWriter {
     }
 
     /// Punches holes over gaps in a segment, if the file system supports it. Returns the bytes freed.
-    pub(super) fn hollow(&mut self, number: u32, gaps: &[Range<u64>], dead: u64) -> Result<u64> {
+    pub(super) fn punch_holes(&mut self, number: u32, gaps: &[Range<u64>], dead: u64) -> Result<u64> {
         self.usable()?;
         // The gaps include unreadable blocks, which may be the only copies.
         if self.shared.segments_with_losses()?.contains(&number) {
@@ -145,7 +145,7 @@ impl BlockWriter {
         let doing = || format!("emptying block file {number}");
         let segment = self.shared.segment(number)?;
         let before = segment.allocated().context(doing())?;
-        match gaps.iter().try_for_each(|gap| segment.hollow(gap)) {
+        match gaps.iter().try_for_each(|gap| segment.punch_holes(gap)) {
             Err(error) if error.kind() != std::io::ErrorKind::Unsupported => {
                 log::info!("dead blocks use space until the next collection: {error}");
             }
