@@ -11,10 +11,14 @@ import argparse, os, re, signal, statistics, subprocess, sys, tempfile, time
 import fleet
 
 
-def commit_time(url):
-    line = subprocess.run([f"{fleet.tools()}/load", "wait", url], text=True, capture_output=True).stdout
-    found = re.match(r"(\d+) ms", line)
-    return int(found.group(1)) if found else None
+def commit_time(leader_pid: int, url: str) -> int | None:
+    """Kills the leader. Returns the milliseconds until the peer at `url` commits a pin, or None if it never does."""
+    # Checking the tools takes longer than an election, so it must come before the kill.
+    command = [f"{fleet.tools()}/load", "wait", url]
+    began = time.monotonic()
+    os.kill(leader_pid, signal.SIGKILL)
+    line = subprocess.run(command, text=True, capture_output=True).stdout
+    return round((time.monotonic() - began) * 1000) if re.match(r"\d+ ms", line) else None
 
 
 def ours(runs):
@@ -24,8 +28,8 @@ def ours(runs):
         for run in range(runs):
             leader = f.leader((run + 1) % 3)
             ask = (leader + 1 + run % 2) % 3
-            f.kill(leader)
-            ms = commit_time(f.url(ask))
+            ms = commit_time(f.pid(leader), f.url(ask))
+            f.procs[leader].wait()
             print(f"pinfold run {run}: {ms} ms (asked peer {ask}, peer {leader} was killed)", flush=True)
             times.append(ms)
             f.start(leader)
@@ -45,8 +49,7 @@ def reference(runs):
         try:
             time.sleep(5)
             # The first peer founded the cluster and leads it.
-            os.kill(int(open(f"{folder}/0.pid").read()), signal.SIGKILL)
-            ms = commit_time("http://127.0.0.1:19091")
+            ms = commit_time(int(open(f"{folder}/0.pid").read()), "http://127.0.0.1:19091")
             print(f"ipfs-cluster run {run}: {ms} ms", flush=True)
             times.append(ms)
         finally:
