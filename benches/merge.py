@@ -2,7 +2,7 @@
 """The nightly `add --merge --replace NAME --quick` of an unchanged folder, against `rsync -a` to a local disk.
 
 usage: benches/merge.py [--files 100000]
-Each figure is the median of five runs, taken in turns.
+Each figure is the median of five runs, taken in turns. Above 1, pinfold is faster.
 """
 import argparse
 import statistics
@@ -27,7 +27,7 @@ def compare(label: str, commands: list[list[str]]) -> None:
         seconds(command)
     runs = [[seconds(command) for command in commands] for _ in range(RUNS)]
     ours, theirs = map(statistics.median, zip(*runs, strict=True))
-    print(f"| {label} | {ours:.2f} s | {theirs:.2f} s | {ours / theirs:.1f}x |", flush=True)
+    print(f"| {label} | {ours:.2f} s | {theirs:.2f} s | {theirs / ours:.2f}x |", flush=True)
 
 
 def main() -> None:
@@ -45,7 +45,7 @@ def main() -> None:
             [fleet.PINFOLD, "-c", str(work / "0"), "add", "--merge", "--replace", "nightly", "--quick", str(source)],
             ["rsync", "-a", str(source), str(work / "copy")],
         ]
-        print("| unchanged folder | pinfold | rsync | times as long |\n|---|---|---|---|")
+        print("| unchanged folder | pinfold | rsync | ratio |\n|---|---|---|---|")
         compare(f"{files:,} files", commands)
         (source / "new.txt").write_text("new")
         compare("the same, after an earlier run has added a file", commands)
