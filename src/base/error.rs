@@ -143,7 +143,8 @@ impl Error {
         Error { kind, message: format!("{doing}: {error}") }
     }
 
-    /// The cause of an error from opening a database in `folder`, if it is a file system that cannot map files.
+    /// The cause of an error from opening a database in `folder`, if it is a file system that cannot map
+    /// files.
     pub fn from_unmappable(folder: &std::path::Path, error: &std::io::Error) -> Option<Self> {
         (error.raw_os_error() == Some(rustix::io::Errno::NODEV.raw_os_error())).then(|| {
             Error::io(format!(

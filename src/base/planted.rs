@@ -46,7 +46,8 @@ bugs! {
     AnswersBeforeFlush,
     /// A change is acknowledged once it is in the leader's log, not once a majority has it.
     AnsweredBeforeCommit,
-    /// Heartbeats sent while the leader's disk is busy announce commits even to followers without the entries.
+    /// Heartbeats sent while the leader's disk is busy announce commits even to followers without the
+    /// entries.
     PresenceTellsCommit,
 
     // --- elections, logs, reads (raft/driver, reads.rs, settings.rs)

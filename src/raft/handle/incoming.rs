@@ -52,8 +52,8 @@ impl Consensus {
     /// below that index.
     ///
     /// # Errors
-    /// [`Kind::NotLeader`]: ask the leader; [`Kind::Conflict`] when it may have been committed before, beyond what
-    /// this peer remembers; otherwise as [`Consensus::propose`].
+    /// [`Kind::NotLeader`]: ask the leader; [`Kind::Conflict`] when it may have been committed before, beyond
+    /// what this peer remembers; otherwise as [`Consensus::propose`].
     pub async fn handle_propose(
         &self,
         from: PeerId,
@@ -90,7 +90,8 @@ impl Consensus {
     /// Changes the membership for another member, if we lead.
     ///
     /// # Errors
-    /// [`Kind::NotLeader`]: ask the leader; otherwise as [`Consensus::add_member`] and [`Consensus::remove_member`].
+    /// [`Kind::NotLeader`]: ask the leader; otherwise as [`Consensus::add_member`] and
+    /// [`Consensus::remove_member`].
     pub async fn handle_members(&self, from: PeerId, request: MemberRequest) -> Result<u64> {
         self.same_cluster(request.cluster_id, &from)?;
         let limit = self.inner.config.network_timeout;

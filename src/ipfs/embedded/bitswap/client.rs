@@ -10,8 +10,8 @@
 //! 1. If a peer has already served the want's session, it gets a want-block at once.
 //! 2. Otherwise every peer gets a want-have, and the first to answer "have" gets the want-block. If only one
 //!    peer is connected, it gets the want-block directly.
-//! 3. If that peer answers "don't have", or sends no block for [`STALL_TIMEOUT`], the next holder is asked, or else
-//!    every peer that has not been asked yet.
+//! 3. If that peer answers "don't have", or sends no block for [`STALL_TIMEOUT`], the next holder is asked,
+//!    or else every peer that has not been asked yet.
 //! 4. If no peer has the block, the want stays in their ledgers and is sent to each new peer, until the block
 //!    arrives or the last waiter leaves. A want never fails here; callers apply their own timeout.
 //!

@@ -14,8 +14,8 @@
 //! serve are read on the blocking pool, at most one message ahead of the one being written.
 //!
 //! This module must never store a block, or return one that it has not verified. It ignores blocks that no
-//! caller is waiting for, and bans a peer that sends garbage or floods us (for [`link::BAN_DURATION`]). Fetches have
-//! no timeout; callers apply their own.
+//! caller is waiting for, and bans a peer that sends garbage or floods us (for [`link::BAN_DURATION`]).
+//! Fetches have no timeout; callers apply their own.
 
 pub mod client;
 #[cfg(feature = "testing")]
