@@ -74,7 +74,8 @@ def main() -> None:
         if any(first != newest for _, first, _, _ in visits):
             raise SystemExit(f"listing.py: {newest} is the newest file, but the page showed {visits}")
         took = statistics.median(seconds for seconds, _, _, _ in visits)
-        print(f"{count:,} entries by date: first screen after {took:.2f} s, {yardstick / took:.1f}x as fast as `ls -lt`", flush=True)
+        ratio = f"{yardstick / took:.1f}x as fast as `ls -lt`"
+        print(f"{count:,} entries by date: first screen after {took:.2f} s, {ratio}", flush=True)
 
         began = time.monotonic()
         with urllib.request.urlopen(f"{peers.url()}/files/scans?format=zip") as archive:
