@@ -262,13 +262,15 @@ impl Client {
         self.advance(&cid, now);
     }
 
-    /// Removes a waiter. If it was the last, cancels the want at every peer.
-    pub fn remove_waiter(&mut self, cid: &Cid, waiter: WaiterId) {
-        let Some(want) = self.wants.get_mut(cid) else { return };
+    /// Removes a waiter. If it was the last, cancels the want at every peer and returns true.
+    pub fn remove_waiter(&mut self, cid: &Cid, waiter: WaiterId) -> bool {
+        let Some(want) = self.wants.get_mut(cid) else { return false };
         want.waiters.retain(|(id, _)| *id != waiter);
-        if want.waiters.is_empty() {
+        let was_last = want.waiters.is_empty();
+        if was_last {
             self.finish(cid, None);
         }
+        was_last
     }
 
     /// Discards a session's peer credits.
@@ -457,7 +459,9 @@ impl Client {
             let Some(cid) = view.dirty.pop_front() else { break };
             let Some(told) = view.told.get_mut(&cid) else { continue };
             told.dirty = false;
-            if told.desired != told.sent {
+            // A want that was cancelled and made again since the last message is sent again: the peer's
+            // "don't have" ended with the first want, and it does not repeat that answer unasked.
+            if told.desired.is_some() || told.sent.is_some() {
                 let kind = told.desired.or(told.sent).unwrap_or(WantKind::Block);
                 let cancel = told.desired.is_none();
                 told.sent = told.desired;
@@ -632,6 +636,20 @@ mod tests {
         assert_eq!(bench.drain_outbox(&far), [(first, Some(Block))]);
         bench.client.tick(bench.now + STALL_TIMEOUT);
         assert_eq!(bench.drain_outbox(&far), [(second, Some(Block))]);
+    }
+
+    #[test]
+    fn a_block_that_is_wanted_again_before_its_cancel_is_sent_is_asked_for_again() {
+        let ([near, far, _], cid) = (peers(), raw_cid(b"1"));
+        let mut bench = in_zones(near, far);
+        for read in ["first", "second"] {
+            let _waiter = bench.want(cid);
+            assert_eq!(bench.drain_outbox(&near), [(cid, Some(Have))], "the {read} read");
+            bench.client.dont_have(&near, &cid, bench.now);
+            assert_eq!(bench.drain_outbox(&far), [(cid, Some(Block))]);
+            assert!(bench.client.block(Some(&far), &cid, &Bytes::from_static(b"1")));
+        }
+        assert_eq!(bench.drain_outbox(&near), [(cid, None)]);
     }
 
     #[test]

@@ -239,7 +239,9 @@ impl Shared {
 
     pub(super) fn remove_waiter(&self, cid: &Cid, waiter: WaiterId) {
         let mut state = self.state.lock();
-        state.client.remove_waiter(cid, waiter);
+        if state.client.remove_waiter(cid, waiter) {
+            state.release_answer(cid);
+        }
         state.wake();
     }
 
@@ -621,10 +623,10 @@ impl Shared {
     }
 
     /// The same for one block.
-    pub(super) fn will_not_store(self: &Arc<Self>, cid: Cid) {
-        let may_be_awaited = self.state.lock().client.will_not_store(&cid);
-        if may_be_awaited {
-            self.arrived(&[cid]);
+    pub(super) fn will_not_store(&self, cid: Cid) {
+        let mut state = self.state.lock();
+        if state.client.will_not_store(&cid) {
+            state.release_answer(&cid);
         }
     }
 
@@ -727,6 +729,16 @@ impl Shared {
 }
 
 impl State {
+    /// Answers this zone's wants for a block again, because its "don't have" may have been held back.
+    fn release_answer(&mut self, cid: &Cid) {
+        for id in &self.client.zones().near {
+            let Some(peer) = self.peers.get_mut(id) else { continue };
+            if peer.ledger.arrived(cid) {
+                let _ = peer.wake.try_send(());
+            }
+        }
+    }
+
     /// Wakes the senders whose outbox has changed.
     fn wake(&mut self) {
         for peer in self.client.woken() {

@@ -249,6 +249,29 @@ fn a_block_that_arrives_from_elsewhere_ends_the_search() {
 }
 
 #[test]
+fn a_neighbour_is_told_at_once_when_the_fetch_that_it_waits_for_is_cancelled() {
+    block_on(async {
+        let (node, mut neighbour, cid) = (node().await, Puppet::new().await, raw_cid(b"far away"));
+        let (near, far) = ([neighbour.host.peer_id()].into(), [PeerId::random()].into());
+        node.bitswap.set_zones(ZoneMap { near, far, bytes_per_second: None });
+        join(&neighbour.host, &node.host).await;
+        let mut fetch = Box::pin(node.bitswap.fetch(cid));
+        assert!(futures::poll!(&mut fetch).is_pending());
+        assert_eq!(neighbour.receive().await.wants[0].cid, cid);
+
+        let other = raw_cid(b"wanted by the neighbour alone");
+        let request = message(|out| {
+            out.wantlist(&[want(cid, WantKind::Have), want(other, WantKind::Have)], false);
+            out.presence(&cid, false);
+        });
+        let _stream = neighbour.send(&node, &request).await;
+        assert_eq!(neighbour.receive().await.presences, [(other, false)], "one answer is held back");
+        drop(fetch);
+        assert_eq!(neighbour.receive().await.presences, [(cid, false)]);
+    });
+}
+
+#[test]
 fn a_peer_that_comes_later_is_asked() {
     block_on(async {
         let (a, b) = (node().await, node().await);
