@@ -303,7 +303,7 @@ fn walk(value: &Value, depth: usize) {
 }
 
 /// Fills a store with a few blocks, then damages or replaces its block file. The store may refuse to open. If
-/// it opens, it must never serve a wrong block, must have all blocks if the file is unchanged, and must keep
+/// it opens, it must never serve a wrong block, must have every block that the damage missed, and must keep
 /// any new block that it acknowledges.
 pub(super) fn segments(data: &[u8]) {
     let mut input = Input(data);
@@ -344,7 +344,9 @@ pub(super) fn segments(data: &[u8]) {
         for (cid, content) in &kept {
             match store.get(cid) {
                 Ok(Some(served)) => assert_eq!(&served, content, "a wrong block was served"),
-                Ok(None) | Err(_) => assert_ne!(bytes, before, "a block is gone that nothing happened to"),
+                Ok(None) | Err(_) => {
+                    assert!(is_damaged(cid, content, &before, &bytes), "an undamaged block is gone");
+                }
             }
         }
         let more = (hash::cid_of(1, RAW, b"one more"), Bytes::from_static(b"one more"));
@@ -357,6 +359,16 @@ pub(super) fn segments(data: &[u8]) {
         }
     }
     let _ = std::fs::remove_dir_all(&folder);
+}
+
+/// Whether a block's record, or the header of its file, differs between two versions of a block file.
+fn is_damaged(cid: &Cid, content: &[u8], before: &[u8], after: &[u8]) -> bool {
+    // Files and records both start with a header of this length.
+    const HEADER: usize = 16;
+    let body = [&cid.hash().to_bytes()[..], content].concat();
+    let start = before.windows(body.len()).position(|bytes| bytes == body).expect("the block's record");
+    let record = start - HEADER..(start + body.len()).next_multiple_of(8);
+    [0..HEADER, record].into_iter().any(|range| before.get(range.clone()) != after.get(range))
 }
 
 /// A daemon on a port of this machine that answers every request with the same bytes, then hangs up.

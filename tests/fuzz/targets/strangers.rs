@@ -30,7 +30,12 @@ pub fn answers(data: &[u8]) {
                 value: "/ipfs/bafkqaaa".into(),
                 ttl: Duration::ZERO,
             };
-            let changed = [&real.sign(&key).expect("signed")[..], bytes].concat();
+            let (mut changed, mut edits) = (real.sign(&key).expect("signed"), Input(bytes));
+            for _ in 0..edits.below(4) {
+                let at = edits.below(changed.len());
+                changed[at] ^= edits.byte();
+            }
+            changed.extend_from_slice(edits.rest());
             assert!(verify(&changed).into_iter().all(|read| read == real));
         }
         3 => {

@@ -194,6 +194,8 @@ fn over_a_real_kubo() {
     top.json("POST", &format!("/pins/{next}?pin-update={root}"));
     top.wait_status(&next, "pinned", 1);
     assert!(kubo.has_pinned(&next, "recursive") && kubo.has_pinned(&root, "recursive"));
+    let below = fold.cluster.peers[0].json("GET", &format!("/allocations/{next}"));
+    assert_eq!(below["pin_update"], root.as_str(), "{below}");
     // An unpin made directly in Kubo is noticed two levels up.
     kubo.ok(&["pin", "rm", &next]);
     wait_for("what happened below is seen above", Duration::from_secs(30), || {

@@ -1,9 +1,9 @@
 //! Replays recordings of the real ipfs-cluster's REST API, in order, against three pinfold processes.
 //!
 //! The test compares the status, the headers that clients act on, the structure of every JSON value (key
-//! order, types, `null` versus `[]`), trailers, and the text of messages. Peer ids, times and addresses vary
-//! between runs, so only their types are compared. [`DIFFERENCES`] lists the deliberate differences and their
-//! reasons. All other mismatches are reported together as a failure.
+//! order, types, lengths of lists, `null` versus `[]`), trailers, and the text of messages. Peer ids, times and
+//! addresses vary between runs, so only their types are compared. [`DIFFERENCES`] lists the deliberate
+//! differences and their reasons. All other mismatches are reported together as a failure.
 
 use crate::support::{self, http};
 
@@ -164,6 +164,18 @@ const MAPS: [&str; 9] = [
     "token",
 ];
 
+/// Collections whose length may differ from the recording.
+const UNCOUNTED: [&str; 4] = [
+    // The recorded Kubo daemons outlived their peers.
+    ".ipfs_links.*[]",
+    // The garbage that was collected depends on the IPFS node.
+    ".keys[]",
+    // ipfs-cluster's Raft mode leaks the metadata of one pin into the next.
+    ".metadata.*",
+    // With `local=true`, we name the one peer that has the blocks, and ipfs-cluster all that will.
+    "/add?local=true.allocations[]",
+];
+
 /// Keys that are present or not, depending on what a peer knows at the moment.
 const OPTIONAL: [&str; 2] = ["ipfs_peer_id", "ipfs_peer_addresses"];
 
@@ -187,15 +199,8 @@ fn shape(at: &str, want: &Value, got: &Value, wrong: &mut Vec<String>) {
             let last = at.rsplit('.').next().unwrap_or(at);
             if MAPS.contains(&last) {
                 // The order of peers depends on their ids, so each of ours may match any recorded entry.
-                for got in got.values() {
-                    let tried = want.values().map(|want| {
-                        let mut wrong = Vec::new();
-                        shape(&format!("{at}.*"), want, got, &mut wrong);
-                        wrong
-                    });
-                    wrong.extend(tried.min_by_key(Vec::len).unwrap_or_default());
-                }
-                return;
+                let [want, got] = [want, got].map(|map| Vec::from_iter(map.values().cloned()));
+                return shapes(&format!("{at}.*"), &want, &got, wrong);
             }
             let keys = |map: &serde_json::Map<String, Value>| {
                 map.keys().filter(|k| !OPTIONAL.contains(&k.as_str())).cloned().collect::<Vec<_>>()
@@ -209,11 +214,7 @@ fn shape(at: &str, want: &Value, got: &Value, wrong: &mut Vec<String>) {
                 }
             }
         }
-        (Value::Array(want), Value::Array(got)) => {
-            if let (Some(want), Some(got)) = (want.first(), got.first()) {
-                shape(&format!("{at}[]"), want, got, wrong);
-            }
-        }
+        (Value::Array(want), Value::Array(got)) => shapes(&format!("{at}[]"), want, got, wrong),
         (Value::String(want), Value::String(got)) => {
             // Compare strings that belong to the protocol, but not data.
             let word = [".message", ".mode", ".type"].iter().any(|k| at.ends_with(k));
@@ -230,6 +231,27 @@ fn shape(at: &str, want: &Value, got: &Value, wrong: &mut Vec<String>) {
         (Value::String(_), Value::Null) if at.ends_with(".pin_update") => {}
         _ => wrong.push(format!("{at}: {got}, not like {want}")),
     }
+}
+
+/// Compares two unordered collections: they have the same length, and each of our items has the shape of a
+/// recorded one.
+fn shapes(at: &str, want: &[Value], got: &[Value], wrong: &mut Vec<String>) {
+    if want.len() != got.len() && !UNCOUNTED.iter().any(|collection| at.ends_with(collection)) {
+        wrong.push(format!("{at}: {} items, not {}", got.len(), want.len()));
+    }
+    for got in got {
+        wrong.extend(fewest_differences(at, want.iter().map(|want| (want, got))));
+    }
+}
+
+/// The differences of the pair of a recorded and an actual value that matches best.
+fn fewest_differences<'a>(at: &str, pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<String> {
+    let differences = pairs.map(|(want, got)| {
+        let mut wrong = Vec::new();
+        shape(at, want, got, &mut wrong);
+        wrong
+    });
+    differences.min_by_key(Vec::len).unwrap_or_default()
 }
 
 fn compare(name: &str, path: &str, want: &Value, got: &Answer) -> Vec<String> {
@@ -281,10 +303,10 @@ fn compare(name: &str, path: &str, want: &Value, got: &Answer) -> Vec<String> {
             // Lists are unordered, so match their items by CID or name.
             for want in recorded {
                 let key = ["cid", "peername", "name"].into_iter().find(|k| want.get(k).is_some());
-                let same = got.iter().position(|g| key.is_some_and(|k| g.get(k) == want.get(k)));
-                if !got.is_empty() {
-                    let got = got.remove(same.unwrap_or(0));
-                    shape(path.split('?').next().unwrap_or(path), &want, &got, &mut wrong);
+                let is_same = |got: &Value| key.is_some_and(|key| got.get(key) == want.get(key));
+                match got.iter().position(is_same) {
+                    Some(same) => shape(path, &want, &got.remove(same), &mut wrong),
+                    None => wrong.extend(fewest_differences(path, got.iter().map(|got| (&want, got)))),
                 }
             }
         }
@@ -317,8 +339,9 @@ fn prolong_pings(cluster: &mut Cluster, n: usize) {
     asked.wait_candidates(3);
 }
 
-/// Replays a recording against three peers, after killing those in `killed`.
-fn play(file: &str, killed: &[usize]) {
+/// Replays a recording against three peers, after adding the `pins` that earlier recordings left behind and
+/// killing the peers in `killed`.
+fn play(file: &str, pins: &[&str], killed: &[usize]) {
     let cases: Vec<Value> =
         serde_json::from_slice(&support::cluster::golden(file)).expect("a recording is JSON");
     // The recording was made with ipfs-cluster's default configuration.
@@ -328,9 +351,8 @@ fn play(file: &str, killed: &[usize]) {
     if let [dead] = killed {
         prolong_pings(&mut cluster, *dead);
     }
-    if !killed.is_empty() {
-        // These recordings continue from the end of rest.json, which leaves a pin behind.
-        cluster.peers[0].json("POST", "/pins/QmR9pC5uCF3UExca8RSrCVL8eKv7nHMpATzbEQkAHpXmVM");
+    for pin in pins {
+        cluster.peers[0].json("POST", &format!("/pins/{pin}"));
     }
     for peer in killed {
         cluster.peers[*peer].kill();
@@ -374,16 +396,21 @@ fn play(file: &str, killed: &[usize]) {
 
 #[test]
 fn three_peers_answer_as_recorded() {
-    play("rest.json", &[]);
+    play("rest.json", &[], &[]);
 }
 
 #[test]
 fn with_a_dead_peer_they_answer_as_recorded() {
-    play("deadpeer.json", &[2]);
+    play("deadpeer.json", &["QmR9pC5uCF3UExca8RSrCVL8eKv7nHMpATzbEQkAHpXmVM"], &[2]);
 }
 
 #[test]
 #[ignore = "slow: long waits"]
 fn in_a_minority_one_answers_as_recorded() {
-    play("minority.json", &[1, 2]);
+    let pins = [
+        "QmegC4srqQjb99iuoL7fzcUeXG6TYPeXUsW2WXEbpmVa7o",
+        "QmfLiVjH2vujCVP2e75zyzBYmpcjktmDeU1YBz6Ct8BBsc",
+        "QmR9pC5uCF3UExca8RSrCVL8eKv7nHMpATzbEQkAHpXmVM?replication-min=2&replication-max=3",
+    ];
+    play("minority.json", &pins, &[1, 2]);
 }

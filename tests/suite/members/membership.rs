@@ -6,6 +6,7 @@ use serde_json::{json, Value};
 use std::collections::BTreeSet;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
+use support::boards::Boards;
 use support::clock::Clock;
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
@@ -342,6 +343,12 @@ fn the_list_of_peers_tells_errors_per_peer_and_each_ones_own_view() {
 
 #[test]
 fn multicast_discovery_does_not_merge_clusters() {
+    // Discovery needs an interface other than loopback, which the machine itself may not have.
+    let Some(boards) = Boards::new(1) else { return };
+    boards.inside(1, two_peers_discover_each_other_and_stay_apart);
+}
+
+fn two_peers_discover_each_other_and_stay_apart() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut peers: Vec<Peer> = (0..2)
         .map(|i| {
@@ -359,13 +366,8 @@ fn multicast_discovery_does_not_merge_clusters() {
         });
         peer.wait_ready();
     }
-    // On a machine with only loopback, discovery finds nothing, so the timeout is not a failure.
-    let other = peers[1].id();
-    let limit = Instant::now() + Duration::from_secs(10);
-    while !peers[0].log().contains(&format!("found {other} nearby")) && Instant::now() < limit {
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    eprintln!("found: {}", peers[0].log().contains(&format!("found {other} nearby, no member")));
+    let found = format!("found {} nearby, no member", peers[1].id());
+    wait_for("discovery", PATIENCE, || peers[0].log().contains(&found).then_some(()).ok_or_else(String::new));
     for peer in &peers {
         peer.wait_members(1);
         assert_eq!(peer.lines("/peers").len(), 1);

@@ -233,20 +233,22 @@ fn old_boards_that_know_more_are_not_told_to_forget_it() {
 fn three_of_five_are_lost() {
     let mut cluster = Cluster::of(5);
     let pins: Vec<String> = (0..20).map(cid_of).collect();
-    for (n, pin) in pins.iter().enumerate() {
+    let (best, second) = (4, 3);
+    for (n, pin) in pins[..19].iter().enumerate() {
         cluster.peers[n % 5].json("POST", &format!("/pins/{pin}?replication-min=2&replication-max=3"));
     }
+    // Only one of the two survivors gets the last pin.
+    cluster.peers[second].kill();
+    cluster.peers[best].json("POST", &format!("/pins/{}", pins[19]));
+    wait_pins(&cluster.peers[best], &pins);
     cluster.peers.iter_mut().for_each(Peer::kill);
     for lost in &cluster.peers[..3] {
         std::fs::remove_dir_all(&lost.folder).expect("the board is gone");
     }
-    // Find out which survivor has the better data.
-    let [one, other] = [3, 4].map(|n: usize| cluster.peers[n].path().to_owned());
-    let compared = ok(cluster.peers[3].ctl(&["state", "recover", "--look", &other]));
-    let best =
-        compared.lines().find_map(|l| l.strip_prefix("the best survivor is ")).expect(&compared).to_owned();
-    assert!(best == one || best == other, "{compared}");
-    let (best, second) = if best == one { (3, 4) } else { (4, 3) };
+    let folder = cluster.peers[best].path();
+    let compared = ok(cluster.peers[second].ctl(&["state", "recover", "--look", folder]));
+    let verdict = compared.lines().find_map(|line| line.strip_prefix("the best survivor is "));
+    assert_eq!(verdict, Some(folder), "{compared}");
     ok(cluster.peers[best].ctl(&["state", "recover", "--yes"]));
     cluster.peers[best].start(&["daemon"]);
     wait_pins(&cluster.peers[best], &pins);
