@@ -272,8 +272,10 @@ impl Gateway {
         if let Err(error) = memory.reserve(DOWNLOAD).await {
             return self.failure(&error);
         }
-        let answer = self.content(&files, &memory, &asked).await.unwrap_or_else(GatewayError::response);
-        let mut response = while_readable(answer, files, vec![root]);
+        let answer = self.content(&files, &memory, &asked).await;
+        let mut response = answer
+            .and_then(|response| Ok(while_readable(response, files, vec![root])?))
+            .unwrap_or_else(GatewayError::response);
         response.headers_mut().insert("ipfs-uri", header(&uri));
         // Only printable ASCII is safe in a header.
         if shown.bytes().all(|b| (b' '..=b'~').contains(&b)) {

@@ -19,21 +19,29 @@ const SEARCH_ALLOWANCE: Duration = Duration::from_secs(2);
 const SEARCH_SHARE: u32 = 10;
 
 /// Sends the body of a successful response only for as long as `check` passes.
+///
+/// # Errors
+/// If access ended while the response was being prepared. The client then gets an error status, whereas a
+/// body that fails at once would close the connection without any response.
 pub fn while_allowed(
     response: Response,
     files: Files,
-    check: impl FnMut(&Files) -> Result<()> + Send + 'static,
-) -> Response {
+    mut check: impl FnMut(&Files) -> Result<()> + Send + 'static,
+) -> Result<Response> {
     if !response.status().is_success() {
-        return response;
+        return Ok(response);
     }
-    response.map(|inner| RecheckedBody { inner, check: Box::new(check), files, checked: None }.boxed_unsync())
+    let index = files.applied_index();
+    check(&files)?;
+    let (check, checked) = (Box::new(check), (index, Instant::now()));
+    Ok(response
+        .map(|inner| RecheckedBody { inner, check, files, checked, is_first_poll: true }.boxed_unsync()))
 }
 
-/// Sends the body only for as long as the caller may read the CIDs in these texts.
-pub fn while_readable(response: Response, files: Files, texts: Vec<String>) -> Response {
+/// Like [`while_allowed`], for as long as the caller may read the CIDs in these texts.
+pub fn while_readable(response: Response, files: Files, texts: Vec<String>) -> Result<Response> {
     if !response.status().is_success() || *files.viewer() == Viewer::Board {
-        return response;
+        return Ok(response);
     }
     let response = response.map(|inner| {
         let (files, texts, began) = (files.clone(), texts.clone(), Instant::now());
@@ -48,7 +56,9 @@ struct RecheckedBody {
     check: Box<dyn FnMut(&Files) -> Result<()> + Send>,
     files: Files,
     /// At which index of the log the last check passed, and when.
-    checked: Option<(u64, Instant)>,
+    checked: (u64, Instant),
+    /// A frame that is ready at once goes out with the head, which [`while_allowed`] has just checked.
+    is_first_poll: bool,
 }
 
 impl Body for RecheckedBody {
@@ -57,12 +67,13 @@ impl Body for RecheckedBody {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>>>> {
         let this = self.get_mut();
+        let is_first_poll = std::mem::take(&mut this.is_first_poll);
         let next = ready!(Pin::new(&mut this.inner).poll_frame(cx));
-        let index = this.files.applied_index();
-        let is_checked = this.checked.is_some_and(|(known, at)| known == index && at.elapsed() < VALID_FOR);
+        let (index, (checked_index, checked_at)) = (this.files.applied_index(), this.checked);
+        let is_checked = is_first_poll || checked_index == index && checked_at.elapsed() < VALID_FOR;
         if next.is_some() && !is_checked {
             (this.check)(&this.files)?;
-            this.checked = Some((index, Instant::now()));
+            this.checked = (index, Instant::now());
         }
         Poll::Ready(next)
     }

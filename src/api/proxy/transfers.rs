@@ -48,9 +48,9 @@ impl Proxy {
         }
         named.push(path);
         let response = Box::pin(self.answer(Request::from_parts(parts, body))).await;
-        Ok(match grant {
+        match grant {
             Some(mut grant) => while_allowed(response, files, move |_| grant.check()),
             None => while_readable(response, files, named),
-        })
+        }
     }
 }

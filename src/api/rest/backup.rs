@@ -43,7 +43,7 @@ impl Rest {
         let texts = Vec::from_iter(cids.iter().map(ToString::to_string));
         let blocks = BlockReader::of(files.backup_reader(&texts).await?, FIRST_BLOCKS_TIMEOUT, &call.memory);
         let archive = Response::new(streamed(car::selection(blocks, cids).await?, None));
-        Ok(while_readable(labelled(archive, CAR), files, texts))
+        while_readable(labelled(archive, CAR), files, texts)
     }
 
     pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {

@@ -39,7 +39,7 @@ const HTML: HeaderValue = HeaderValue::from_static("text/html; charset=utf-8");
 impl Rest {
     pub(super) async fn shared(&self, call: RestCall) -> Result<Response> {
         let shows_pages = is_wanted(&call.headers);
-        let response = match self.linked(call).await {
+        let response = match self.linked_revocably(call).await {
             Err(error) if shows_pages => {
                 let (title, text) = match error.kind() {
                     Kind::NotFound => ("This link is invalid or has expired", "Ask for a new one."),
@@ -56,7 +56,7 @@ impl Rest {
         Ok(with_link_headers(response))
     }
 
-    async fn linked(&self, call: RestCall) -> Result<Response> {
+    pub(super) async fn linked(&self, call: RestCall) -> Result<Response> {
         let word = call.word(1);
         let id = self.cluster.files().link_id(word)?.ok_or_else(invalid_link)?;
         if let Some(refusal) = self.locked(id, &call).await? {

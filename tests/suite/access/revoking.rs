@@ -1,6 +1,6 @@
 //! Revoking a link, or access to a folder, aborts the transfers in progress.
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{cid_of, Cluster};
 use crate::support::logins::{opened, Login};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -50,6 +50,27 @@ fn downloads_end_with_their_link() {
         arrives(download)
     });
     assert_eq!(arrived, [false; 4]);
+}
+
+#[test]
+fn a_link_that_ends_before_its_response_begins_is_reported_as_ended() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    // The board lacks this block, so the responses cannot begin until it is stored.
+    let cid = cid_of(1);
+    peer.json("POST", &format!("/pins/{cid}"));
+    let link = peer.report(&["share", &cid]).1;
+    let [id, path] = ["id", "path"].map(|field| link[field].as_str().expect(field));
+    let waiting = [Login::remote(), Login::remote().with("Accept", "text/html")]
+        .map(|visitor| visitor.begin(peer.rest(), &format!("GET {path}"), 0));
+    peer.does(&["share", "rm", id]);
+    let (_, added) = Login::default().add(peer, "cid-version=1", "block", "\0\0\0\0\0\0\0\x01");
+    assert!(added.contains(&cid), "{added}");
+
+    let [program, browser] = waiting.map(|stream| std::io::read_to_string(stream).expect("a response"));
+    for (response, text) in [(program, "\"this link is invalid"), (browser, "<h1>This link is invalid")] {
+        assert!(response.starts_with("HTTP/1.1 404 ") && response.contains(text), "{response:?}");
+    }
 }
 
 #[test]

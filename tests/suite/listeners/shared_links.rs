@@ -104,10 +104,9 @@ fn a_link_shows_one_thing_until_it_ends() {
     assert!(ok(other.ctl(&["share", "ls"])).contains("holiday/2024 until "));
     ok(other.ctl(&["share", "rm", &id]));
     for peer in [peer, other] {
-        wait_for("the link to end", PATIENCE, || match get(peer, &album).status {
-            404 => Ok(()),
-            status => Err(format!("{status}")),
-        });
+        // A board that learns of the revocation while it sends the listing cuts it off, so poll without a body.
+        becomes(404, || send(peer.rest(), "HEAD", &album, &[], None).expect("an answer").status);
+        assert_eq!(get(peer, &album).status, 404);
     }
 
     let began = Instant::now();
