@@ -240,18 +240,15 @@ fn shapes(at: &str, want: &[Value], got: &[Value], wrong: &mut Vec<String>) {
         wrong.push(format!("{at}: {} items, not {}", got.len(), want.len()));
     }
     for got in got {
-        wrong.extend(fewest_differences(at, want.iter().map(|want| (want, got))));
+        let closest = want.iter().map(|want| differences(at, want, got)).min_by_key(Vec::len);
+        wrong.extend(closest.unwrap_or_default());
     }
 }
 
-/// The differences of the pair of a recorded and an actual value that matches best.
-fn fewest_differences<'a>(at: &str, pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<String> {
-    let differences = pairs.map(|(want, got)| {
-        let mut wrong = Vec::new();
-        shape(at, want, got, &mut wrong);
-        wrong
-    });
-    differences.min_by_key(Vec::len).unwrap_or_default()
+fn differences(at: &str, want: &Value, got: &Value) -> Vec<String> {
+    let mut wrong = Vec::new();
+    shape(at, want, got, &mut wrong);
+    wrong
 }
 
 fn compare(name: &str, path: &str, want: &Value, got: &Answer) -> Vec<String> {
@@ -304,9 +301,9 @@ fn compare(name: &str, path: &str, want: &Value, got: &Answer) -> Vec<String> {
             for want in recorded {
                 let key = ["cid", "peername", "name"].into_iter().find(|k| want.get(k).is_some());
                 let is_same = |got: &Value| key.is_some_and(|key| got.get(key) == want.get(key));
-                match got.iter().position(is_same) {
-                    Some(same) => shape(path, &want, &got.remove(same), &mut wrong),
-                    None => wrong.extend(fewest_differences(path, got.iter().map(|got| (&want, got)))),
+                let closest = || (0..got.len()).min_by_key(|n| differences(path, &want, &got[*n]).len());
+                if let Some(counterpart) = got.iter().position(is_same).or_else(closest) {
+                    shape(path, &want, &got.remove(counterpart), &mut wrong);
                 }
             }
         }

@@ -245,10 +245,12 @@ fn three_of_five_are_lost() {
     for lost in &cluster.peers[..3] {
         std::fs::remove_dir_all(&lost.folder).expect("the board is gone");
     }
-    let folder = cluster.peers[best].path();
-    let compared = ok(cluster.peers[second].ctl(&["state", "recover", "--look", folder]));
-    let verdict = compared.lines().find_map(|line| line.strip_prefix("the best survivor is "));
-    assert_eq!(verdict, Some(folder), "{compared}");
+    for (asked, other) in [(second, best), (best, second)] {
+        let compared =
+            ok(cluster.peers[asked].ctl(&["state", "recover", "--look", cluster.peers[other].path()]));
+        let verdict = compared.lines().find_map(|line| line.strip_prefix("the best survivor is "));
+        assert_eq!(verdict, Some(cluster.peers[best].path()), "{compared}");
+    }
     ok(cluster.peers[best].ctl(&["state", "recover", "--yes"]));
     cluster.peers[best].start(&["daemon"]);
     wait_pins(&cluster.peers[best], &pins);
