@@ -29,24 +29,29 @@ conclude() {
     printf '\n== passed in %d min %d s\n' $((SECONDS / 60)) $((SECONDS % 60))
 }
 
-install_programs() {
-    # What tests need besides: network namespaces (iproute2), a renderer of graphs (graphviz), certificates (openssl), file
-    # systems to freeze and to pull out (e2fsprogs), readers of manual pages, the shells that complete commands, and emulators
-    # of ARM (one of them linked dynamically: a clock after 2038 is put before its C library), a browser, WebDAV clients, and
-    # the routers and servers of the small Internet, a resolver for .local names, a floating address, and readers of ZIP.
+# install_missing PROGRAM:PACKAGE[,PACKAGE]…: installs the Debian packages of each program that is missing.
+install_missing() {
     export DEBIAN_FRONTEND=noninteractive
     local need packages missing=()
-    for need in ip:iproute2 dot:graphviz openssl:openssl c++:g++ mkfs.ext4:e2fsprogs man:man-db groff:groff mandoc:mandoc \
-        col:bsdextrautils zsh:zsh fish:fish qemu-arm-static:qemu-user-static qemu-arm:qemu-user shellcheck:shellcheck \
-        systemd-analyze:systemd chromedriver:chromium-driver certutil:libnss3-tools litmus:litmus rclone:rclone restic:restic duplicity:duplicity \
-        nft:nftables miniupnpd:miniupnpd-nftables dnsmasq:dnsmasq-base nginx:nginx-light npm:npm \
-        avahi-daemon:avahi-daemon,libnss-mdns keepalived:keepalived unzip:unzip 7zz:7zip bsdtar:libarchive-tools sfdisk:fdisk; do
+    for need; do
         if ! command -v "${need%%:*}" >/dev/null; then
             IFS=, read -ra packages <<< "${need##*:}"
             missing+=("${packages[@]}")
         fi
     done
     [ ${#missing[@]} = 0 ] || { apt-get update && apt-get install -y --no-install-recommends "${missing[@]}"; } >/dev/null
+}
+
+install_programs() {
+    # What tests need besides: network namespaces (iproute2), a renderer of graphs (graphviz), certificates (openssl), file
+    # systems to freeze and to pull out (e2fsprogs), readers of manual pages, the shells that complete commands, and emulators
+    # of ARM (one of them linked dynamically: a clock after 2038 is put before its C library), a browser, WebDAV clients, and
+    # the routers and servers of the small Internet, a resolver for .local names, a floating address, and readers of ZIP.
+    install_missing ip:iproute2 dot:graphviz openssl:openssl c++:g++ mkfs.ext4:e2fsprogs man:man-db groff:groff mandoc:mandoc \
+        col:bsdextrautils zsh:zsh fish:fish qemu-arm-static:qemu-user-static qemu-arm:qemu-user shellcheck:shellcheck \
+        systemd-analyze:systemd chromedriver:chromium-driver certutil:libnss3-tools litmus:litmus rclone:rclone restic:restic duplicity:duplicity \
+        nft:nftables miniupnpd:miniupnpd-nftables dnsmasq:dnsmasq-base nginx:nginx-light npm:npm \
+        avahi-daemon:avahi-daemon,libnss-mdns keepalived:keepalived unzip:unzip 7zz:7zip bsdtar:libarchive-tools sfdisk:fdisk
 }
 
 # The real Kubo: every test that wants it must run here.
