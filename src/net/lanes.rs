@@ -103,6 +103,11 @@ impl<T> PeerConnections<T> {
         self.newest(lane).map(|connection| &mut connection.handle)
     }
 
+    /// The connection that [`PeerConnections::choose`] picks.
+    pub(super) fn chosen_id(&mut self, lane: Lane) -> Option<ConnectionId> {
+        self.newest(lane).map(|connection| connection.id)
+    }
+
     pub(super) fn handles(&mut self) -> impl Iterator<Item = &mut T> {
         self.all.iter_mut().map(|connection| &mut connection.handle)
     }

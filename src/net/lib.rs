@@ -48,6 +48,7 @@ use futures::channel::oneshot;
 use lanes::Lane;
 use libp2p::core::upgrade::Version;
 use libp2p::core::Transport;
+use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, Swarm};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
@@ -360,6 +361,13 @@ impl Host {
 
     pub fn is_connected(&self, peer: &PeerId) -> bool {
         self.inner.shared.is_connected(peer)
+    }
+
+    /// The connection that [`Host::open`] would use now. After the peer has rebooted or changed its address,
+    /// its previous connection accepts writes for a while and loses them, so whoever keeps a stream open
+    /// should replace it when this changes.
+    pub fn connection_to(&self, peer: &PeerId) -> Option<ConnectionId> {
+        self.inner.registry.with_connections(peer, |all| all.chosen_id(Lane::Control)).flatten()
     }
 
     /// When the peer was last seen alive: a new connection, a ping reply, or a call to [`Host::hear`]. `None`

@@ -109,7 +109,8 @@ impl PeerView {
         }
     }
 
-    /// Sets the desired state of a want. Returns whether it differs from what was sent.
+    /// Sets the desired state of a want. Returns whether it differs from what was sent. A want that is
+    /// already queued stays queued, so [`Client::take`] resends one that was cancelled and made again.
     fn desire(&mut self, cid: &Cid, desired: Option<WantKind>) -> bool {
         let told = self.told.entry(*cid).or_default();
         told.desired = desired;

@@ -18,6 +18,8 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::channel::oneshot;
 use futures::stream::{self, StreamExt as _};
+use futures::FutureExt as _;
+use libp2p::swarm::ConnectionId;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
@@ -75,6 +77,8 @@ const READ_BUFFER: usize = 8 << 10;
 
 struct PeerLink {
     ledger: Ledger,
+    /// The connection that the maintenance task last saw in use.
+    connection: Option<ConnectionId>,
     wake: Sender<()>,
     /// Our sender; `None` during the backoff after a failure.
     sender: Option<Task<()>>,
@@ -122,6 +126,12 @@ struct HashedMessage {
     /// The CID of each of its blocks; `None` for one that cannot be checked.
     cids: Vec<Option<Cid>>,
     _permits: ArrivalPermits,
+}
+
+/// Our stream to a peer.
+struct OutgoingStream {
+    stream: Stream,
+    connection: Option<ConnectionId>,
 }
 
 /// A message ready to be written.
@@ -352,8 +362,14 @@ impl Shared {
             state.client.peer_down(&peer, now);
         }
         for peer in connected {
-            if !state.peers.contains_key(&peer) {
+            let Some(entry) = state.peers.get_mut(&peer) else {
                 self.add(&mut state, peer, now);
+                continue;
+            };
+            // The wants that were sent over the previous connection may be lost.
+            let connection = self.host.connection_to(&peer);
+            if std::mem::replace(&mut entry.connection, connection) != connection {
+                state.client.repeat(&peer, now);
             }
         }
         let due: Vec<PeerId> = state
@@ -379,6 +395,7 @@ impl Shared {
         }
         let entry = PeerLink {
             ledger: Ledger::new(self.host.backlog().is_some()),
+            connection: self.host.connection_to(&peer),
             wake: async_channel::bounded(1).0,
             sender: None,
             readers: Vec::new(),
@@ -537,7 +554,7 @@ impl Shared {
     // ---- sending ----
 
     async fn send_to(self: Arc<Self>, peer: PeerId, woken: Receiver<()>) {
-        let mut stream: Option<Stream> = None;
+        let mut stream: Option<OutgoingStream> = None;
         let mut next: Option<EncodedMessage<'_>> = None;
         loop {
             let ready = match next.take() {
@@ -566,29 +583,36 @@ impl Shared {
         }
     }
 
-    /// Writes a message, on a new stream if there is none or the old one has died.
+    /// Writes a message. It opens a new stream if there is none, if the old one has died, or if the peer has
+    /// reconnected.
     async fn write(
         &self,
         peer: PeerId,
-        stream: &mut Option<Stream>,
+        outgoing: &mut Option<OutgoingStream>,
         ready: EncodedMessage<'_>,
     ) -> Result<()> {
         self.pace(&peer, ready.parts.iter().map(Bytes::len).sum(), |state| &mut state.to_far).await;
         let send = async {
-            if let Some(old) = stream.as_mut() {
-                match push(old, &ready.parts).await {
-                    Ok(()) => return Ok(()),
-                    // The peer may close an idle stream at any time, so retry on a new one.
-                    Err(error) => log::trace!(target: "bitswap", "stream to {peer}: {error}"),
+            match outgoing.as_mut() {
+                Some(old) if old.connection == self.host.connection_to(&peer) => {
+                    match push(&mut old.stream, &ready.parts).await {
+                        Ok(()) => return Ok(()),
+                        // The peer may close an idle stream at any time, so retry on a new one.
+                        Err(error) => log::trace!(target: "bitswap", "stream to {peer}: {error}"),
+                    }
                 }
+                // If its connection is alive after all, a reset could discard what the peer has yet to read.
+                Some(old) => drop(old.stream.close().now_or_never()),
+                None => {}
             }
-            *stream = None;
+            *outgoing = None;
             if !self.is_connected(&peer).await {
                 return Err(Error::unavailable(format!("{peer} is not connected")));
             }
-            let mut fresh = self.host.open(peer, PROTOCOL, OPEN_TIMEOUT).await?;
-            push(&mut fresh, &ready.parts).await?;
-            *stream = Some(fresh);
+            let connection = self.host.connection_to(&peer);
+            let mut stream = self.host.open(peer, PROTOCOL, OPEN_TIMEOUT).await?;
+            push(&mut stream, &ready.parts).await?;
+            *outgoing = Some(OutgoingStream { stream, connection });
             if let Some(entry) = self.state.lock().peers.get_mut(&peer) {
                 entry.failures = 0;
             }

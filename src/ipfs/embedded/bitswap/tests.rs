@@ -5,6 +5,7 @@ use super::*;
 use crate::unixfs::hash;
 use async_channel::Receiver;
 use futures::stream::{self, StreamExt};
+use libp2p::identity::Keypair;
 use parking_lot::Mutex;
 use pinfold_base::error::Kind;
 use pinfold_base::runtime::{self, block_on};
@@ -42,10 +43,10 @@ impl BlockSource for Memory {
     }
 }
 
-async fn host() -> Host {
+async fn host(keypair: Keypair) -> Host {
     Host::start(HostConfig {
         listen_key: "cluster.listen_multiaddress",
-        keypair: libp2p::identity::Keypair::generate_ed25519(),
+        keypair,
         keys: Some([7; 32]).into(),
         listen: vec!["/ip4/127.0.0.1/tcp/0".parse().expect("address")],
         announce: Vec::new(),
@@ -66,7 +67,7 @@ struct Node {
 }
 
 async fn node() -> Node {
-    let (host, store) = (host().await, Arc::new(Memory::default()));
+    let (host, store) = (host(Keypair::generate_ed25519()).await, Arc::new(Memory::default()));
     let bitswap = Bitswap::start(host.clone(), store.clone()).expect("bitswap");
     Node { host, bitswap, store }
 }
@@ -113,7 +114,17 @@ struct Puppet {
 
 impl Puppet {
     async fn new() -> Puppet {
-        let host = host().await;
+        Puppet::with_key(Keypair::generate_ed25519()).await
+    }
+
+    /// A peer before and after a reboot. Its first connection stays open, as it seems to after a power cut.
+    async fn rebooted() -> [Puppet; 2] {
+        let keypair = Keypair::generate_ed25519();
+        [Puppet::with_key(keypair.clone()).await, Puppet::with_key(keypair).await]
+    }
+
+    async fn with_key(keypair: Keypair) -> Puppet {
+        let host = host(keypair).await;
         let incoming = host.accept(PROTOCOL).expect("accept");
         Puppet { host, incoming, received: None }
     }
@@ -454,6 +465,35 @@ fn a_fetch_survives_a_lost_connection() {
         b.store.put(&b"again"[..]);
         join(&a.host, &b.host).await;
         assert_eq!(soon(fetch).await, &b"again"[..]);
+    });
+}
+
+#[test]
+fn a_peer_that_has_reconnected_is_answered_over_its_new_connection() {
+    block_on(async {
+        let a = node().await;
+        let cid = a.store.put(data(1));
+        let mut puppets = Puppet::rebooted().await;
+        for puppet in &mut puppets {
+            join(&puppet.host, &a.host).await;
+            let _stream =
+                puppet.send(&a, &message(|out| out.wantlist(&[want(cid, WantKind::Block)], true))).await;
+            assert_eq!(puppet.receive().await.blocks[0].data, data(1));
+        }
+    });
+}
+
+#[test]
+fn a_peer_that_has_reconnected_is_sent_the_wants_again() {
+    block_on(async {
+        let (a, cid) = (node().await, raw_cid(b"wanted"));
+        let session = a.bitswap.session();
+        let _fetch = runtime::spawn(async move { session.fetch(cid).await });
+        let mut puppets = Puppet::rebooted().await;
+        for puppet in &mut puppets {
+            join(&puppet.host, &a.host).await;
+            assert_eq!(puppet.receive().await.wants[0].cid, cid);
+        }
     });
 }
 
