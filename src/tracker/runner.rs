@@ -118,6 +118,9 @@ pub(super) struct Inner {
     /// Milliseconds that a test has skipped.
     #[cfg(test)]
     pub(super) skipped: std::sync::atomic::AtomicU64,
+    /// Whether the scan at startup has finished.
+    #[cfg(test)]
+    pub(super) has_resumed: AtomicBool,
 }
 
 impl Tracker {
@@ -202,6 +205,8 @@ impl Tracker {
             listing: smol::lock::Mutex::new(()),
             #[cfg(test)]
             skipped: std::sync::atomic::AtomicU64::new(0),
+            #[cfg(test)]
+            has_resumed: AtomicBool::new(false),
         });
         (Tracker { inner }, woken, changed)
     }

@@ -123,6 +123,8 @@ impl Worker for IpfsComparison {
             // Resume the previous run's work from the records alone. The comparison with IPFS follows once it
             // is up.
             report(scan::catch_up(&self.inner).await);
+            #[cfg(test)]
+            self.inner.has_resumed.store(true, std::sync::atomic::Ordering::Release);
             // The embedded node is compared at once: it is already up, and a crash may have lost its latest
             // pins.
             if self.inner.ipfs.embedded().is_none() {

@@ -83,7 +83,10 @@ impl Bench {
         let (me, store, ipfs) = (PeerId::random(), MemoryState::new(), ScriptedNode::default());
         let workers = Workers::default();
         let (tracker, events) = start(me, config, &store, &ipfs, &workers, Applied::default());
-        Bench { me, store, ipfs, tracker, events, workers }
+        let bench = Bench { me, store, ipfs, tracker, events, workers };
+        // That scan could find a test's first pin, and queue it in addition to its event.
+        bench.wait("the scan at startup", || bench.tracker.inner.has_resumed.load(Ordering::Acquire));
+        bench
     }
 
     /// Stops the tracker and starts another one on the same store.
