@@ -15,6 +15,7 @@
 //!
 //! A command that already names its folder (`pinfold -c …`) is left alone, so a message may be adapted twice.
 
+use crate::snap;
 use std::fmt;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -114,6 +115,16 @@ pub fn command(folder: &Path, words: &str) -> String {
 /// The command line that runs `words` against the peer of this process.
 pub fn own(words: &str) -> String {
     READER.get().map_or_else(|| format!("{COMMAND_PREFIX}{words}"), |reader| reader.own(words))
+}
+
+/// The command line that shows the log of the packaged service.
+pub fn service_log() -> String {
+    snap::instance().map_or_else(|| "journalctl -u pinfold".into(), |name| format!("snap logs -n 50 {name}"))
+}
+
+/// The command line that stops the packaged service.
+pub fn service_stop() -> String {
+    snap::instance().map_or_else(|| "systemctl stop pinfold".into(), |name| format!("snap stop {name}"))
 }
 
 /// Adapts a command line suggested by a peer for the local user.

@@ -140,7 +140,10 @@ impl Error {
             std::io::ErrorKind::TimedOut => Kind::Timeout,
             _ => Kind::Io,
         };
-        Error { kind, message: format!("{doing}: {error}") }
+        // Root is refused by the snap's confinement; other users are mostly refused by a file's mode.
+        let is_root = rustix::process::geteuid().is_root();
+        let advice = if is_root { crate::snap::advice_for(error) } else { String::new() };
+        Error { kind, message: format!("{doing}: {error}{advice}") }
     }
 
     /// The cause of an error from opening a database in `folder`, if it is a file system that cannot map

@@ -10,6 +10,7 @@
 //! | [`input`] | one parser for each kind of user input, shared by all interfaces |
 //! | [`durable`] | files and folders that survive a power failure |
 //! | [`tls`], [`web`], [`password`], [`random`] | certificates; third-party web servers; password hashes; random bytes |
+//! | [`snap`] | what differs inside the snap |
 //! | [`planted`] | deliberate bugs, which the tests must find |
 //!
 //! # Invariants
@@ -32,6 +33,7 @@ pub mod password;
 pub mod planted;
 pub mod random;
 pub mod runtime;
+pub mod snap;
 pub mod spill;
 pub mod text;
 pub mod tls;
@@ -45,7 +47,7 @@ pub use error::{Error, Kind, Result};
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Version and date of this release, for manual pages and for boards without a clock. The date is hard-coded
 /// to keep builds reproducible, and a test requires a new one when the version changes.
-pub const RELEASE: (&str, &str) = ("0.22.0", "2026-12-31");
+pub const RELEASE: (&str, &str) = ("0.22.1", "2027-01-01");
 
 /// The major and minor number of a version such as `0.10.2-rc1`.
 pub fn major_minor(version: &str) -> Option<(u64, u64)> {

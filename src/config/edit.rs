@@ -27,7 +27,12 @@ use pinfold_base::input::value::unquoted;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+
+/// Locked during an edit where the folder itself cannot be.
+const LOCK_FILE: &str = "service.json.lock";
 
 /// The values to set, by dotted path.
 #[derive(Clone, Debug, Default)]
@@ -328,11 +333,40 @@ impl ConfigEdit {
 
 /// Serializes edits of service.json until the lock is dropped. The daemon's folder lock is not taken, so the
 /// file can be edited while the daemon runs.
+///
+/// # Errors
+/// [`pinfold_base::Kind::Conflict`] only if another command holds the lock.
 pub fn lock(folder: &PeerFolder) -> Result<FileLock> {
+    lock_with(folder, FileLock::take)
+}
+
+pub(super) fn lock_with(
+    folder: &PeerFolder,
+    take: impl Fn(&File) -> io::Result<FileLock>,
+) -> Result<FileLock> {
     let path = folder.path();
-    let held = File::open(path).context(format!("opening {}", path.display()))?;
-    FileLock::take(&held).map_err(|_| {
-        Error::conflict(format!("another command is editing service.json in {}; try again", path.display()))
+    let is_busy = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
+    // Every release locks the folder itself. A snap may not do that, and NFS cannot.
+    let taken = match take(&File::open(path).context(format!("opening {}", path.display()))?) {
+        Err(error) if !is_busy(&error) => {
+            let mut options = File::options();
+            options.write(true).create(true).truncate(false).mode(0o600);
+            options.open(path.join(LOCK_FILE)).and_then(|file| take(&file))
+        }
+        taken => taken,
+    };
+    taken.map_err(|error| match is_busy(&error) {
+        true => Error::conflict(format!(
+            "another command is editing service.json in {}; try again",
+            path.display()
+        )),
+        false => Error::from_io(
+            format!(
+                "locking {} (does its file system allow locks, and is it writable?)",
+                path.join(LOCK_FILE).display()
+            ),
+            &error,
+        ),
     })
 }
 

@@ -195,6 +195,7 @@ impl PeerFolder {
                 return Err(Error::from_io(format!("{doing}: locking {}", path.display()), &e));
             }
         };
+        lock.advertise();
         // The holder's name is only informational, so ignore errors such as a full disk.
         let clean: String = what.chars().filter(|c| !c.is_control()).collect();
         let _ = file.set_len(0);

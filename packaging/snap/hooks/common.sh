@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# What the hooks share. They run as root, in the snap's confinement, with the shell of the base.
+# What the hooks and start-peer share. They run as root, in the snap's confinement, with the shell of the base.
 
 export IPFS_CLUSTER_PATH="${SNAP_COMMON:?}"
 # A person's variables have no part in what snapd does.
@@ -11,18 +11,34 @@ refuse() {
     exit 1
 }
 
-# The app that runs the peer: the one with the watchdog where its plug is connected.
+# Everything that pinfold creates in the folder is for root alone. Where snapd runs without AppArmor, the folder itself can
+# be closed too, which also hides the files that an owner puts there.
+close_folder() {
+    chmod 0700 "$SNAP_COMMON" 2>/dev/null || true
+}
+
+# Whether an app starts at boot. Asking snapd would make the peer wait for it, and the answer would be translated.
+is_enabled() {
+    [ -L "/etc/systemd/system/multi-user.target.wants/snap.${SNAP_INSTANCE_NAME:?}.$1.service" ]
+}
+
+# The app that runs the peer. The hooks of daemon-notify enable one of the two, but the owner can enable both or neither.
 peer_app() {
-    if snapctl is-connected daemon-notify; then
-        echo "${SNAP_INSTANCE_NAME:?}.daemon-watched"
+    if is_enabled daemon && ! is_enabled daemon-watched; then
+        echo daemon
+    elif { is_enabled daemon-watched && ! is_enabled daemon; } || snapctl is-connected daemon-notify; then
+        echo daemon-watched
     else
-        echo "${SNAP_INSTANCE_NAME:?}.daemon"
+        echo daemon
     fi
 }
 
-# Whether an app is running. snapctl prints a table: name, at boot, now.
+# Whether an app is running. snapctl prints a table (name, at boot, now) in the machine's language.
 runs() {
-    snapctl services "$1" | while read -r name _ now _; do
-        if [ "$name" = "$1" ] && [ "$now" = active ]; then echo yes; fi
-    done | grep -q yes
+    case $(snapctl services "$1" | while read -r name _ now _; do [ "$name" != "$1" ] || echo "$now"; done) in
+        active) return 0 ;;
+        inactive) return 1 ;;
+        # A peer empties this file when it stops.
+        *) [ -s "$SNAP_COMMON/cluster.lock" ] ;;
+    esac
 }

@@ -237,8 +237,8 @@ impl AccessControl {
             (RouteAccess::Socket, _) if self.auth.is_some() => "only commands on the board itself may do this",
             (RouteAccess::Person | RouteAccess::Admin, Some(caller)) if !caller.is_person() => "a token cannot manage users or tokens: use a password",
             (RouteAccess::Person | RouteAccess::Admin, None) if !is_peers_user(headers, remote).await => {
-                "managing users and tokens requires a login: sign in, or run `pinfold user` on the board, with sudo if it \
-                 runs as a service"
+                "managing users and tokens requires a login: sign in, or create one with `pinfold user add NAME` on the \
+                 board, with sudo if it runs as a service"
             }
             _ => return Ok(()),
         };

@@ -4,9 +4,12 @@
 //! the other end of a connection over the network is not among them.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
 
+const IPV4_LIST: &str = "/proc/self/net/tcp";
+const IPV6_LIST: &str = "/proc/self/net/tcp6";
 /// How many bytes of each list are read: enough for about 400,000 sockets.
 const MAX_LIST: u64 = 64 << 20;
 /// The state code of an established connection.
@@ -15,16 +18,41 @@ const ESTABLISHED: &str = "01";
 /// Whether the program at `client`, which has a connection to us, runs as our user. `false` if that cannot be
 /// determined.
 pub(super) fn is_ours(client: SocketAddr) -> bool {
+    // The page asks often, and a sandbox logs every access that it denies.
+    static IS_DENIED: AtomicBool = AtomicBool::new(false);
+    if IS_DENIED.load(Ordering::Relaxed) {
+        return false;
+    }
     let own = rustix::process::geteuid().as_raw();
-    let users: Vec<u32> = ["/proc/self/net/tcp", "/proc/self/net/tcp6"]
-        .into_iter()
-        .filter_map(|path| File::open(path).ok())
-        .flat_map(|list| BufReader::new(list.take(MAX_LIST)).lines().map_while(Result::ok))
-        .filter_map(|line| user_of(&line, client))
-        .collect();
+    is_of_user(client, own, File::open).unwrap_or_else(|error| {
+        IS_DENIED.fetch_or(error.kind() == ErrorKind::PermissionDenied, Ordering::Relaxed);
+        false
+    })
+}
+
+/// Fails unless both lists are read whole, because the unread part may have the client's own socket.
+fn is_of_user<R: Read>(
+    client: SocketAddr,
+    own: u32,
+    open: impl Fn(&'static str) -> io::Result<R>,
+) -> io::Result<bool> {
+    let mut users = Vec::new();
+    for path in [IPV4_LIST, IPV6_LIST] {
+        let mut list = match open(path) {
+            // A kernel without IPv6.
+            Err(error) if path == IPV6_LIST && error.kind() == ErrorKind::NotFound => continue,
+            list => BufReader::new(list?).take(MAX_LIST),
+        };
+        for line in (&mut list).lines() {
+            users.extend(user_of(&line?, client));
+        }
+        if list.limit() == 0 {
+            return Err(ErrorKind::FileTooLarge.into());
+        }
+    }
     // Sockets of different users can share a local address if they connect to different servers. We cannot
     // tell which is the client's, so all must be ours.
-    !users.is_empty() && users.iter().all(|user| *user == own)
+    Ok(!users.is_empty() && users.iter().all(|user| *user == own))
 }
 
 /// The UID in a line of the list, if the line describes a connection from `client`.
@@ -68,6 +96,24 @@ mod tests {
             assert!(!is_ours(at), "it listens, and is no client");
         }
         assert!(!is_ours(([192, 0, 2, 1], 4711).into()), "another machine");
+    }
+
+    #[test]
+    fn a_list_that_cannot_be_read_whole_admits_nobody() {
+        let client = SocketAddr::from(([127, 0, 0, 1], 0x1267));
+        let ours = format!("1: {}:1267 0:2386 01 0:0 00:0 0 1000 0 5 1\n", listed(client.ip())[0]);
+        let admits = |ipv6: &dyn Fn() -> io::Result<Box<dyn Read>>| {
+            let open = |path| match path {
+                IPV4_LIST => Ok(Box::new(io::Cursor::new(ours.clone())) as Box<dyn Read>),
+                _ => ipv6(),
+            };
+            is_of_user(client, 1000, open).unwrap_or(false)
+        };
+        assert!(admits(&|| Ok(Box::new(io::empty()))));
+        assert!(admits(&|| Err(ErrorKind::NotFound.into())), "a kernel without IPv6");
+        assert!(!admits(&|| Err(ErrorKind::PermissionDenied.into())));
+        assert!(!admits(&|| Ok(Box::new(File::open("/")?))), "a read fails");
+        assert!(!admits(&|| Ok(Box::new(io::repeat(b'x')))), "the list is too long");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! `config set`: edits are atomic, reveal no secrets, and preserve the rest of the file.
 
 use super::*;
-use crate::edit::{Assignments, ConfigEdit};
+use crate::edit::{lock_with, Assignments, ConfigEdit};
+use pinfold_base::durable::FileLock;
 use std::path::PathBuf;
 
 /// A folder with the file of `pinfold init`.
@@ -283,4 +284,27 @@ fn a_variable_that_wins_is_named() {
     let plan = ConfigEdit::plan(&folder, &words(&["cluster.peername=shed"]), None, &env).expect("plan");
     assert_eq!(plan.warnings.len(), 1, "{:?}", plan.warnings);
     assert!(plan.warnings[0].contains("CLUSTER_PEERNAME overrides cluster.peername"), "{:?}", plan.warnings);
+}
+
+#[test]
+fn edits_take_turns_where_the_folder_cannot_be_locked() {
+    let (_dir, folder) = peer();
+    let as_in_a_snap = |file: &std::fs::File| match file.metadata()?.is_dir() {
+        true => Err(std::io::ErrorKind::PermissionDenied.into()),
+        false => FileLock::take(file),
+    };
+    let held = lock_with(&folder, as_in_a_snap).expect("free");
+    let busy = lock_with(&folder, as_in_a_snap).expect_err("held");
+    assert_eq!(busy.kind(), pinfold_base::Kind::Conflict, "{busy}");
+    drop(held);
+    lock_with(&folder, as_in_a_snap).expect("free again");
+}
+
+#[test]
+fn a_refused_lock_is_not_called_busy() {
+    let (_dir, folder) = peer();
+    let refused =
+        lock_with(&folder, |_| Err(std::io::ErrorKind::PermissionDenied.into())).expect_err("refused");
+    assert_eq!(refused.kind(), pinfold_base::Kind::Io, "{refused}");
+    assert!(refused.message().contains("permission denied"), "{refused}");
 }

@@ -10,6 +10,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const FSTAB: &str = "/etc/fstab";
 const MOUNTINFO: &str = "/proc/self/mountinfo";
@@ -120,9 +121,22 @@ fn real(path: &Path) -> PathBuf {
     }
 }
 
+/// The kernel's list of mounts. A sandbox logs every access that it denies, and the disk is probed every
+/// second, so a denial is final for this process.
+fn mountinfo() -> Option<String> {
+    static IS_DENIED: AtomicBool = AtomicBool::new(false);
+    if IS_DENIED.load(Ordering::Relaxed) {
+        return None;
+    }
+    let is_denied = |error: &std::io::Error| error.kind() == std::io::ErrorKind::PermissionDenied;
+    let text = std::fs::read_to_string(MOUNTINFO);
+    IS_DENIED.fetch_or(text.as_ref().is_err_and(is_denied), Ordering::Relaxed);
+    text.ok()
+}
+
 /// The state of the mount that contains `folder`.
 pub fn health(folder: &Path) -> MountHealth {
-    let Ok(text) = std::fs::read_to_string(MOUNTINFO) else { return MountHealth::Well };
+    let Some(text) = mountinfo() else { return MountHealth::Well };
     health_in(&text, &real(folder))
 }
 
@@ -139,7 +153,7 @@ fn health_in(mountinfo: &str, folder: &Path) -> MountHealth {
 
 /// The type of the file system that a folder lies on: `ext4`, `fuse.mergerfs`.
 pub fn file_system(folder: &Path) -> Option<String> {
-    let text = std::fs::read_to_string(MOUNTINFO).ok()?;
+    let text = mountinfo()?;
     mount_of(&mounts(&text), &real(folder)).map(|mount| mount.kind.to_owned())
 }
 
@@ -166,7 +180,7 @@ pub fn remote(folder: &Path) -> Option<&'static str> {
     let there = folder.ancestors().find(|path| path.exists())?;
     // As in `in_memory`.
     let number = rustix::fs::statfs(there).ok()?.f_type as u64 & 0xffff_ffff;
-    let told = std::fs::read_to_string(MOUNTINFO).unwrap_or_default();
+    let told = mountinfo().unwrap_or_default();
     let mounts = mounts(&told);
     remote_in(mount_of(&mounts, &folder).map(|mount| mount.kind), number)
 }
@@ -200,7 +214,7 @@ fn is_missing(devices: &Path, device: u64) -> bool {
 
 /// Finds an fstab mount point at or above `path` at which nothing is mounted.
 pub fn unmounted(path: &Path) -> Option<MissingMount> {
-    let (fstab, mountinfo) = (std::fs::read_to_string(FSTAB).ok()?, std::fs::read_to_string(MOUNTINFO).ok()?);
+    let (mountinfo, fstab) = (mountinfo()?, std::fs::read_to_string(FSTAB).ok()?);
     let same_device = |point: &Path| {
         let device = |path: &Path| path.metadata().map(|m| m.dev()).ok();
         point.parent().is_some_and(|above| device(point) == device(above))

@@ -406,7 +406,7 @@ impl Ctl<'_> {
         };
         match &args.file {
             Some(file) => {
-                std::fs::write(file, text).map_err(|e| Failure::argument(format!("writing {file}"), e))
+                std::fs::write(file, text).map_err(|e| Failure::file(format!("writing {file}"), &e))
             }
             None => self.out.text(&text),
         }

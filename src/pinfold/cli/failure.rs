@@ -49,6 +49,11 @@ impl Failure {
         Failure::Argument(doing.into(), error.to_string())
     }
 
+    /// The same for a local file that cannot be read or written.
+    pub fn file(doing: impl Into<String>, error: &std::io::Error) -> Failure {
+        Failure::argument(doing, format!("{error}{}", pinfold_base::snap::advice_for(error)))
+    }
+
     pub fn exit_code(&self, program_name: ProgramName) -> u8 {
         match self {
             Failure::Usage(_) => program_name.usage_exit(),

@@ -81,9 +81,11 @@ pub fn get(ctl: &mut Ctl<'_>, args: &commands::Get) -> Outcome {
     let target = destination::choose(args.output.as_deref(), name, |folder| {
         args.resume && destination::is_earlier_download(ctl.client, &address, name, folder)
     });
-    let failed = |why: &dyn std::fmt::Display| Failure::argument(format!("writing {}", shown(&target)), why);
+    let failed = |error: &io::Error| Failure::file(format!("writing {}", shown(&target)), error);
     if !args.force && !args.resume && fs::symlink_metadata(&target).is_ok() {
-        return Err(failed(&"it already exists; use -o for another name, --resume to complete it, or --force to overwrite it"));
+        let why =
+            "it already exists; use -o for another name, --resume to complete it, or --force to overwrite it";
+        return Err(failed(&io::Error::other(why)));
     }
     let mut query = Query::default();
     query.add("format", "tar");

@@ -41,7 +41,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
         (None, Some(url)) => return service_import::run(ctl, &query, url, args),
         _ => return Err(Failure::Usage("give either a FILE or --from URL".into())),
     };
-    let failed = |e: io::Error| Failure::argument(format!("reading {name}"), e);
+    let failed = |e: io::Error| Failure::file(format!("reading {name}"), &e);
     let (source, total): (Box<dyn Read + Send>, u64) = match name {
         STDIN => (Box::new(io::stdin()), 0),
         path => {
@@ -62,7 +62,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
 /// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which
 /// become files unless options have made other pins of them.
 fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_options: bool) -> Outcome {
-    let failed = |e: io::Error| Failure::argument(format!("reading {name}"), e);
+    let failed = |e: io::Error| Failure::file(format!("reading {name}"), &e);
     let end = end_of_pins(BufReader::new(&file)).map_err(failed)?;
     let total = end.unwrap_or(file.metadata().map_err(failed)?.len());
     file.rewind().map_err(failed)?;
@@ -89,7 +89,7 @@ fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_o
 }
 
 fn send_tree(ctl: &Ctl<'_>, path: &str, mut file: File, name: &str) -> Outcome<serde_json::Value> {
-    file.rewind().map_err(|e| Failure::argument(format!("reading {name}"), e))?;
+    file.rewind().map_err(|e| Failure::file(format!("reading {name}"), &e))?;
     let upload = read(Box::new(file), name, Progress::none().counter())?;
     let answer = ctl.client.upload(path, upload)?.read_whole(PIECE as u64)?;
     serde_json::from_slice(&answer)

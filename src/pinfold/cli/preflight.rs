@@ -218,7 +218,7 @@ pub fn shown(path: &Path) -> String {
 /// An I/O error's message without its "(os error N)" suffix.
 pub fn why(error: &io::Error) -> String {
     let text = error.to_string();
-    text.split(" (os error ").next().unwrap_or(&text).to_owned()
+    text.split(" (os error ").next().unwrap_or(&text).to_owned() + &pinfold_base::snap::advice_for(error)
 }
 
 /// Checks the peer's limits on path length and depth, which would otherwise fail the upload halfway.

@@ -46,8 +46,11 @@ impl ProgramName {
     }
 
     /// The folder used if neither a flag nor a variable names one, as in
-    /// [`pinfold_config::PeerFolder::find`].
+    /// [`pinfold_config::PeerFolder::find`]. The snap sets the variable for all its commands.
     fn usual_folder(self) -> PathBuf {
+        if let Some(folder) = pinfold_base::snap::folder() {
+            return folder;
+        }
         let (own, service) = (self.default_folder(), Path::new(SERVICE_FOLDER));
         match self == ProgramName::Pinfold && service.is_dir() && !own.join("service.json").exists() {
             true => service.to_owned(),

@@ -88,7 +88,8 @@ impl UploadSource {
 
     /// Reads an argument of `add`, and checks that it is there and of a kind that can be added.
     pub fn of(word: &str, rules: UploadRules) -> Outcome<UploadSource> {
-        let odd = |why: String| Failure::argument(format!("adding {}", raw::shown(word)), why);
+        let doing = format!("adding {}", raw::shown(word));
+        let odd = |why: String| Failure::argument(&doing, why);
         if word.starts_with("http://") || word.starts_with("https://") {
             let path = word.split(['?', '#']).next().unwrap_or(word).trim_end_matches('/');
             let name = path.rsplit('/').next().unwrap_or(path);
@@ -98,7 +99,7 @@ impl UploadSource {
             return Err(odd("--nocopy is for URLs only".into()));
         }
         let path = PathBuf::from(OsStr::from_bytes(&raw::bytes(word)));
-        let kind = fs::symlink_metadata(&path).map_err(|e| odd(e.to_string()))?.file_type();
+        let kind = fs::symlink_metadata(&path).map_err(|e| Failure::file(&doing, &e))?.file_type();
         if kind.is_dir() && !rules.folders {
             return Err(odd("it is a folder; use -r to add folders and everything in them".into()));
         }
@@ -109,7 +110,7 @@ impl UploadSource {
             Some(name) => name.as_bytes().to_vec(),
             // `.`, `..` and `/`: the folder's real name.
             None => fs::canonicalize(&path)
-                .map_err(|e| odd(e.to_string()))?
+                .map_err(|e| Failure::file(&doing, &e))?
                 .file_name()
                 .ok_or_else(|| odd("it has no name; add its contents instead".into()))?
                 .as_bytes()

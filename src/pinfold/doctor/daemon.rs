@@ -2,14 +2,16 @@
 
 use super::{content, logins, quoted, Finding};
 use pinfold_api::own::OwnApi;
-use pinfold_base::advice::{command, elsewhere, own};
+use pinfold_base::advice::{command, elsewhere, own, service_log, service_stop};
 use pinfold_base::clock::Timestamp;
+use pinfold_base::durable::FileLock;
 use pinfold_base::error::Kind;
 use pinfold_base::log::plain;
 use pinfold_base::text::counted;
 use pinfold_config::{Config, PeerFolder};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
@@ -51,15 +53,21 @@ impl DaemonReport {
 /// Who holds the folder's lock, without touching it: taking it even for a moment could make a daemon fail to
 /// start.
 pub(super) fn running(folder: &PeerFolder) -> Option<RunningDaemon> {
-    let path = folder.lock_file();
-    let text = std::fs::read_to_string(&path).ok()?;
+    let file = File::open(folder.lock_file()).ok()?;
+    let text = std::io::read_to_string(&file).ok()?;
     let (pid, what) = text.split_once(' ')?;
     let pid: u32 = pid.parse().ok()?;
-    let inode = path.metadata().ok()?.ino();
-    // The kernel skips a line when another lock is released while the list is being read.
-    let mut lists = (0..3).filter_map(|_| std::fs::read_to_string("/proc/locks").ok());
-    let held = lists.any(|locks| locks.lines().any(|line| is_lock(line, pid, inode)));
+    let held = FileLock::is_advertised(&file) || is_listed(pid, &file);
     held.then(|| RunningDaemon { pid, what: what.chars().filter(|c| !c.is_control()).collect() })
+}
+
+/// Whether the kernel lists this process as the holder of a lock on the file. Releases up to 0.22.0 do not
+/// advertise their lock, and some file systems cannot.
+fn is_listed(pid: u32, file: &File) -> bool {
+    let Ok(metadata) = file.metadata() else { return false };
+    // The kernel skips a line when another lock is released while the list is being read.
+    let mut lists = (0..3).map_while(|_| std::fs::read_to_string("/proc/locks").ok());
+    lists.any(|locks| locks.lines().any(|line| is_lock(line, pid, metadata.ino())))
 }
 
 /// `1: FLOCK  ADVISORY  WRITE 4711 fe:00:10084544 0 EOF`
@@ -97,7 +105,7 @@ pub(super) fn check(
             let what = format!("it runs as {process}, but its API does not answer: {error}");
             let fix = match error.kind() {
                 Kind::Unavailable => {
-                    format!("see its log: journalctl -u pinfold; then: kill {}", running.pid)
+                    format!("see its log: {}; then: kill {}", service_log(), running.pid)
                 }
                 // A changed password works after the next start only.
                 _ => format!(
@@ -121,8 +129,9 @@ pub(super) fn check(
         ));
     }
     let recover = format!(
-        "stop this peer (kill {}, or systemctl stop pinfold), then: {}",
+        "stop this peer (kill {}, or {}), then: {}",
         running.pid,
+        service_stop(),
         command(folder.path(), "state recover")
     );
     let moved = format!(
@@ -206,8 +215,10 @@ fn consensus(
         voters.len()
     );
     if there >= needed {
-        let fix =
-            "wait a moment while they elect one; if that does not end, see the log: journalctl -u pinfold";
+        let fix = format!(
+            "wait a moment while they elect one; if that does not end, see the log: {}",
+            service_log()
+        );
         findings.push(Finding::fail("cluster", what, fix));
         return true;
     }
@@ -341,8 +352,14 @@ mod tests {
         let lock = folder.lock("daemon").expect("lock");
         let found = running(&folder).expect("held");
         assert_eq!((found.pid, found.what.as_str()), (std::process::id(), "daemon"));
+        let file = File::open(folder.lock_file()).expect("the lock file");
+        assert!(FileLock::is_advertised(&file), "for a sandbox without /proc/locks");
         drop(lock);
         assert!(running(&folder).is_none(), "given back");
+        std::fs::write(folder.lock_file(), format!("{} up", std::process::id())).expect("written");
+        assert!(running(&folder).is_none(), "left by a killed daemon, whose id is in use again");
+        let _lock = FileLock::take(&file).expect("free");
+        assert!(running(&folder).is_some(), "held by an earlier release");
         let line = "1: FLOCK  ADVISORY  WRITE 4711 fe:00:10084544 0 EOF";
         assert!(is_lock(line, 4711, 10_084_544));
         assert!(!is_lock(line, 4712, 10_084_544) && !is_lock(line, 4711, 1) && !is_lock("", 0, 0));

@@ -2,6 +2,7 @@
 
 use super::daemon::DaemonReport;
 use super::{quoted, Finding};
+use pinfold_base::advice::service_log;
 use pinfold_base::runtime;
 use pinfold_config::{Config, EmbeddedSection, IpfsHttpConfig, IpfsSection, Network, PeerFolder, SwarmKey};
 use pinfold_ipfs::kubo::Kubo;
@@ -137,7 +138,10 @@ fn embedded(
             Ok(()) => findings.push(Finding::fail(
                 "ipfs",
                 format!("the embedded node does not answer: {error}"),
-                "see its log (journalctl -u pinfold) and the disk (dmesg); then stop the daemon and start it again",
+                format!(
+                    "see its log ({}) and the disk (dmesg); then stop the daemon and start it again",
+                    service_log()
+                ),
             )),
         },
         Some(Ok(id)) => findings.push(Finding::ok("ipfs", format!("the embedded node runs: {id}"))),

@@ -2,7 +2,7 @@
 //!
 //! A port is tried by binding it for a moment, as a fresh start does. Who holds a taken one is read from
 //! `/proc`: the kernel lists listening sockets by inode, and each process its open sockets (those of other
-//! users only to root).
+//! users only to root). A sandbox may hide both; the holder is then unknown.
 
 use super::daemon::RunningDaemon;
 use super::{quoted, Finding};
@@ -21,19 +21,18 @@ const MAX_PROCESSES: usize = 20_000;
 const LISTENING: &str = "0A";
 
 pub(super) fn check(config: &Config, running: Option<&RunningDaemon>, findings: &mut Vec<Finding>) {
-    let ours = running.map(|running| sockets_of(running.pid)).unwrap_or_default();
     for (listener, addresses) in config.listeners() {
         for target in addresses.iter().filter_map(host_port).filter(|target| target.port != 0) {
-            findings.push(one(&listener.path(), &target, running, &ours));
+            findings.push(one(&listener.path(), &target, running));
         }
         for path in addresses.iter().filter_map(socket_path) {
-            findings.push(socket(&listener.path(), &path, running, &ours));
+            findings.push(socket(&listener.path(), &path, running));
         }
     }
 }
 
 /// Checks one TCP address of a configuration key.
-fn one(key: &str, target: &HostPort, running: Option<&RunningDaemon>, ours: &BTreeSet<u64>) -> Finding {
+fn one(key: &str, target: &HostPort, running: Option<&RunningDaemon>) -> Finding {
     let at = target.authority();
     let free = match bind(target) {
         Ok(free) => free,
@@ -49,13 +48,13 @@ fn one(key: &str, target: &HostPort, running: Option<&RunningDaemon>, ours: &BTr
             return Finding::fail("ports", what, fix);
         }
     };
-    let holders = if free { BTreeSet::new() } else { listening_on(target.port) };
+    let holders = if free { None } else { listening_on(target.port) };
     let lookup = format!("sudo ss -ltnp 'sport = :{}'", target.port);
-    judge(key, AddressUse { at, kind: "port", free, holders, lookup }, running, ours)
+    judge(key, AddressUse { at, kind: "port", free, holders, lookup }, running)
 }
 
 /// The same for a Unix socket. A stale one counts as free, since the start replaces it.
-fn socket(key: &str, path: &Path, running: Option<&RunningDaemon>, ours: &BTreeSet<u64>) -> Finding {
+fn socket(key: &str, path: &Path, running: Option<&RunningDaemon>) -> Finding {
     let (at, folder) = (quoted(path), path.parent().unwrap_or(path));
     let free = match socket_file::is_stale(path).and_then(|_| Ok(access(folder, Access::WRITE_OK)?)) {
         Ok(()) => true,
@@ -66,7 +65,7 @@ fn socket(key: &str, path: &Path, running: Option<&RunningDaemon>, ours: &BTreeS
         }
     };
     let lookup = format!("sudo ss -lxp src {at}");
-    judge(key, AddressUse { at, kind: "path", free, holders: bound_to(path), lookup }, running, ours)
+    judge(key, AddressUse { at, kind: "path", free, holders: bound_to(path), lookup }, running)
 }
 
 /// What was found at an address.
@@ -75,15 +74,17 @@ struct AddressUse {
     /// "port" or "path".
     kind: &'static str,
     free: bool,
-    /// Inodes of the sockets there.
-    holders: BTreeSet<u64>,
+    /// Inodes of the sockets there; `None` if the kernel's list cannot be read.
+    holders: Option<BTreeSet<u64>>,
     /// A command that shows whose they are.
     lookup: String,
 }
 
-fn judge(key: &str, found: AddressUse, running: Option<&RunningDaemon>, ours: &BTreeSet<u64>) -> Finding {
+fn judge(key: &str, found: AddressUse, running: Option<&RunningDaemon>) -> Finding {
     let AddressUse { at, kind, free, holders, lookup } = found;
-    let held_by_us = holders.iter().any(|inode| ours.contains(inode));
+    let ours =
+        running.filter(|_| holders.is_some()).map(|running| sockets_of(running.pid)).unwrap_or_default();
+    let held_by_us = holders.iter().flatten().any(|inode| ours.contains(inode));
     match (free, running) {
         (true, Some(running)) => Finding::warn(
             "ports",
@@ -93,14 +94,14 @@ fn judge(key: &str, found: AddressUse, running: Option<&RunningDaemon>, ours: &B
         ),
         (true, None) => Finding::ok("ports", format!("{key}: {at} is free")),
         (false, Some(_)) if held_by_us => Finding::ok("ports", format!("{key}: {at} is used by the running daemon")),
-        // Another user's daemon: its sockets cannot be seen, and it would not run without its port.
+        // Another user's daemon, or a sandbox: its sockets cannot be seen, and it would not run without its port.
         (false, Some(_)) if ours.is_empty() => {
             Finding::ok("ports", format!("{key}: {at} is in use, as it should be while the daemon runs"))
         }
         (false, _) => {
             // The other program may be needed, especially if it is another peer, so suggest no `kill`
             // command.
-            let (who, hint) = match holder(&holders) {
+            let (who, hint) = match holders.as_ref().and_then(holder) {
                 Some((pid, name)) => (format!("process {pid} ({name})"), String::new()),
                 None => ("another program".to_owned(), format!("    (which one it is: {lookup})")),
             };
@@ -129,21 +130,19 @@ fn bind(target: &HostPort) -> std::io::Result<bool> {
 }
 
 /// Inodes of the sockets that listen on a port, whatever the address.
-fn listening_on(port: u16) -> BTreeSet<u64> {
-    let mut inodes = BTreeSet::new();
-    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
-        let text = std::fs::read_to_string(table).unwrap_or_default();
-        inodes.extend(text.lines().filter_map(|line| inode_of(line, port)));
-    }
-    inodes
+fn listening_on(port: u16) -> Option<BTreeSet<u64>> {
+    let ipv4 = std::fs::read_to_string("/proc/net/tcp").ok()?;
+    // A kernel without IPv6 has no such list.
+    let ipv6 = std::fs::read_to_string("/proc/net/tcp6").unwrap_or_default();
+    Some(ipv4.lines().chain(ipv6.lines()).filter_map(|line| inode_of(line, port)).collect())
 }
 
 /// Inodes of the Unix sockets with this path. Their lines are
 /// `Num RefCount Protocol Flags Type St Inode Path`.
-fn bound_to(path: &Path) -> BTreeSet<u64> {
-    let (table, end) = (std::fs::read("/proc/net/unix").unwrap_or_default(), format!(" {}", path.display()));
+fn bound_to(path: &Path) -> Option<BTreeSet<u64>> {
+    let (table, end) = (std::fs::read("/proc/net/unix").ok()?, format!(" {}", path.display()));
     let inode = |line: &str| line.strip_suffix(&end)?.split_whitespace().nth(6)?.parse().ok();
-    String::from_utf8_lossy(&table).lines().filter_map(inode).collect()
+    Some(String::from_utf8_lossy(&table).lines().filter_map(inode).collect())
 }
 
 /// `sl local_address rem_address st tx:rx tr:tm retrnsmt uid timeout inode …`
@@ -193,16 +192,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_port_whose_holder_is_unknown_is_not_blamed_on_another_program() {
+        let _socket = TcpListener::bind("127.0.0.1:0").expect("bind");
+        let daemon = RunningDaemon { pid: std::process::id(), what: "up".into() };
+        let fails = |holders, running| {
+            let found =
+                AddressUse { at: "here".into(), kind: "port", free: false, holders, lookup: "ss".into() };
+            judge("key", found, running).level == super::super::Severity::Fail
+        };
+        assert!(!fails(None, Some(&daemon)));
+        assert!(fails(Some(BTreeSet::from([1])), Some(&daemon)), "not one of the daemon's sockets");
+        assert!(fails(None, None), "no daemon runs");
+    }
+
+    #[test]
     fn the_holder_of_a_port_is_found() {
         let socket = TcpListener::bind("127.0.0.1:0").expect("bind");
         let port = socket.local_addr().expect("address").port();
-        let inodes = listening_on(port);
+        let inodes = listening_on(port).expect("the list");
         assert_eq!(inodes.len(), 1, "{inodes:?}");
         assert!(sockets_of(std::process::id()).is_superset(&inodes));
         assert_eq!(holder(&inodes).expect("holder").0, std::process::id());
         assert!(!bind(&HostPort { host: "127.0.0.1".into(), port }).expect("bind"));
         drop(socket);
-        assert!(listening_on(port).is_empty());
+        assert_eq!(listening_on(port), Some(BTreeSet::new()));
         assert!(bind(&HostPort { host: "127.0.0.1".into(), port }).expect("bind"));
     }
 }

@@ -5,6 +5,7 @@ use crate::daemon::check_access_logs;
 use pinfold_api::http::tls;
 use pinfold_base::advice::{command, of};
 use pinfold_base::clock::Timestamp;
+use pinfold_base::snap;
 use pinfold_base::tls::CertificateState;
 use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolder};
 use std::os::unix::fs::PermissionsExt;
@@ -25,8 +26,13 @@ pub(super) fn check(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Con
     let (config, warnings) = match Config::load_ignoring_modes(folder, env) {
         Ok(loaded) => loaded,
         Err(error) => {
-            let missing = !folder.service_json().exists();
-            let fix = if missing { command(at, "up") } else { editor(folder) };
+            let fix = if snap::is_roots_folder(at) {
+                format!("sudo {}", command(at, "doctor"))
+            } else if folder.service_json().exists() {
+                editor(folder)
+            } else {
+                command(at, "up")
+            };
             findings.push(Finding::fail("config", error.to_string(), fix));
             return (findings, None);
         }

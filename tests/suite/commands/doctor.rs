@@ -424,6 +424,23 @@ fn a_full_store_and_content_that_nobody_has_are_found_with_what_helps() {
     );
 }
 
+/// The snap cannot close its folder, so it relies on this.
+#[test]
+fn all_that_a_peer_creates_in_its_own_open_folder_is_private() {
+    let tmp = tempfile::tempdir().expect("folder");
+    let mut peer = one(&tmp);
+    ok(Command::new("chmod").arg("755").arg(&peer.folder).output().expect("chmod"));
+    peer.start(&["daemon"]);
+    peer.put("note", "milk");
+    peer.add_user("ann", &[]);
+    peer.does(&["scrub", "--wait"]);
+    peer.does(&["config", "set", "cluster.peername=attic"]);
+    peer.does(&["change-secret"]);
+    peer.stop();
+    let open = ["-mindepth", "1", "-maxdepth", "1", "-perm", "/077"];
+    assert_eq!(ok(Command::new("find").arg(&peer.folder).args(open).output().expect("find")), "");
+}
+
 #[test]
 fn content_in_an_open_folder_is_private_and_the_folder_is_reported() {
     use std::os::unix::fs::PermissionsExt as _;

@@ -16,11 +16,10 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::error::{Context, Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::{durable, runtime};
 use pinfold_net::rpc::Method;
 use pinfold_state::Pin;
-use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -175,22 +174,16 @@ fn drained_reading(ttl_ms: u64) -> MetricReading {
 
 /// Writes the flag durably, so that a peer that has announced it is still drained after a power cut.
 fn persist(file: &Path, yes: bool) -> Result<()> {
-    let what = || file.display().to_string();
     if yes {
-        let mut mark = std::fs::File::create(file).context(what())?;
-        mark.write_all(
-            here("This peer is drained and accepts no new pins. `pinfold drain --undo` ends that.\n")
-                .as_bytes(),
-        )
-        .context(what())?;
-        mark.sync_all().context(what())?;
-    } else if let Err(error) = std::fs::remove_file(file) {
-        if error.kind() != std::io::ErrorKind::NotFound {
-            return Err(Error::from_io(what(), &error));
-        }
+        let text = here("This peer is drained and accepts no new pins. `pinfold drain --undo` ends that.\n");
+        return durable::write_private(file, text.as_bytes());
     }
-    let folder = file.parent().unwrap_or_else(|| Path::new("."));
-    std::fs::File::open(folder).and_then(|f| f.sync_all()).context(folder.display())
+    match std::fs::remove_file(file) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(Error::from_io(file.display(), &error))
+        }
+        _ => durable::sync_folder(durable::folder_of(file)),
+    }
 }
 
 pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {

@@ -21,6 +21,7 @@ use super::program_name::ProgramName;
 use hyper::Method;
 use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::input::percent;
+use pinfold_base::snap;
 use pinfold_base::tls::{self, ServerTrust};
 use pinfold_base::types::ErrorBody;
 use pinfold_config::{Env, PeerFolder, SERVICE_FOLDER};
@@ -73,7 +74,10 @@ impl Client {
         let mut endpoints = None;
         let mut owner = None;
         // Use pinfold's default folder even without `-c`, because `up` may have chosen other ports.
-        let folder = globals.config.as_ref().map(PathBuf::from).or_else(|| {
+        // The snap names root's folder for every user; the others use their login, as with the Debian package.
+        let named =
+            globals.config.as_ref().map(PathBuf::from).filter(|folder| !snap::is_roots_folder(folder));
+        let folder = named.or_else(|| {
             own_folder().filter(|_| program_name == ProgramName::Pinfold && globals.host.is_none())
         });
         let suggests_login = program_name == ProgramName::Pinfold && folder.is_none();

@@ -1,0 +1,31 @@
+//! What differs when this process runs in pinfold's snap: its folder, its service, and what it may open.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// The snap's name on this machine; `None` outside it. A terminal that is itself a snap passes on snapd's
+/// variables too, so their presence proves nothing.
+pub fn instance() -> Option<String> {
+    std::env::var("SNAP_INSTANCE_NAME").ok().filter(|name| name.split('_').next() == Some("pinfold"))
+}
+
+/// The folder of the snap's peer; `None` outside the snap.
+pub fn folder() -> Option<PathBuf> {
+    instance().and(std::env::var_os("SNAP_COMMON")).map(PathBuf::from)
+}
+
+/// Whether this is the folder of the snap's peer, which only root may read, and this process is not root.
+pub fn is_roots_folder(path: &Path) -> bool {
+    folder().as_deref() == Some(path) && !rustix::process::geteuid().is_root()
+}
+
+/// Advice to append to an error that the snap's confinement may have caused; otherwise empty.
+pub fn advice_for(error: &io::Error) -> String {
+    let Some(name) = instance().filter(|_| error.kind() == ErrorKind::PermissionDenied) else {
+        return String::new();
+    };
+    format!(
+        "; the snap can use your home folder only without sudo, and disks below /media and /mnt only after \
+         `sudo snap connect {name}:removable-media`"
+    )
+}
