@@ -7,12 +7,13 @@
 # --commit only prints the commit of the last release.
 set -eu
 # The first (data format 1), the last without users and files, the last without claims and roles, one without
-# zones, and the last.
+# zones, one with the first block store, and the last.
 releases="0.1.0 cc218c36b142652f6277879725bd4fd641856f0d
 0.7.0 60d7f0568b8afc0b81fd6306f14311d9ff046e37
 0.11.1 922cb63811d34ce01c83245b0bf3233eac39c996
 0.13.0 a1c1f2d3daf522b7ba153b708bd12ffb2f0e8643
-0.17.3 fb678e9b536a359beee2d1a45698035ee8b9392d"
+0.17.3 fb678e9b536a359beee2d1a45698035ee8b9392d
+0.22.0 179810a3ba4895b6fbf274b8c1e43c5e9d39df33"
 names=$(echo "$releases" | cut -d ' ' -f 1 | xargs)
 # shellcheck disable=SC2086 # a list of names
 case ${1-} in

@@ -100,7 +100,7 @@ pub fn copy_tree(from: &Path, to: &Path) {
 }
 
 /// The release that the first tier upgrades from; `tests/old_build.sh` builds it by default.
-pub const LAST_RELEASE: &str = "0.17.3";
+pub const LAST_RELEASE: &str = "0.22.0";
 
 /// The executable of an older release, if `tests/old_build.sh` has built it; otherwise the test is skipped.
 pub fn older_build(release: &str) -> Option<PathBuf> {

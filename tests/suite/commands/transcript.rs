@@ -22,8 +22,20 @@ use support::cluster::{under_test, Cluster};
 const ANY: &str = "…";
 /// Fields to mask: messages for people, and values that depend on the machine or the time even if two
 /// recordings happen to agree on them.
-const VOLATILE: [&str; 8] =
-    ["attention", "commit", "complete", "limit", "message", "used", "value", "weight"];
+const VOLATILE: [&str; 12] = [
+    "attention",
+    "commit",
+    "complete",
+    "disk",
+    "limit",
+    "message",
+    "temperature_celsius",
+    "traffic",
+    "under_voltage",
+    "used",
+    "value",
+    "weight",
+];
 
 /// One command and its result.
 #[derive(Debug, Default)]
@@ -224,6 +236,11 @@ fn replay(release: &str) {
 #[test]
 fn scripts_for_the_last_release_see_what_they_saw() {
     replay(support::LAST_RELEASE);
+}
+
+#[test]
+fn scripts_for_a_release_with_the_first_block_store_see_what_they_saw() {
+    replay("0.17.3");
 }
 
 #[test]

@@ -104,9 +104,9 @@ fn a_nearly_full_board_collects_alone_and_only_once_until_a_write_needs_room() {
 }
 
 #[test]
-#[ignore = "slow: CPU time"]
-fn a_nearly_full_board_of_the_last_release_is_still_made_to_collect() {
-    let Some(program) = support::older_build(support::LAST_RELEASE).filter(|_| can_count()) else { return };
+#[ignore = "slow: needs an older release"]
+fn a_nearly_full_board_of_0_17_3_is_still_made_to_collect() {
+    let Some(program) = support::older_build("0.17.3").filter(|_| can_count()) else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let mut old = Peer::init_by(&program, folder.path().join("old"), "old", SECRET);
     old.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = json!("10500000B"));

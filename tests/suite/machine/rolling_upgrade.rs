@@ -50,6 +50,10 @@ impl Old {
         Old::find("0.13.0", false)
     }
 
+    fn with_first_block_store() -> Option<Old> {
+        Old::find("0.17.3", false)
+    }
+
     fn last() -> Option<Old> {
         Old::find(support::LAST_RELEASE, false)
     }
@@ -230,6 +234,14 @@ fn three_peers_of_a_release_without_claims_are_upgraded_one_by_one_under_load() 
 #[ignore = "slow: needs an older release"]
 fn three_peers_of_a_release_without_zones_are_upgraded_one_by_one_under_load() {
     if let Some(old) = Old::without_zones() {
+        upgrade_one_by_one(&old);
+    }
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn three_peers_of_a_release_with_the_first_block_store_are_upgraded_one_by_one_under_load() {
+    if let Some(old) = Old::with_first_block_store() {
         upgrade_one_by_one(&old);
     }
 }
@@ -418,6 +430,14 @@ fn peers_of_a_release_without_claims_and_new_ones_join_each_other_and_keep_the_s
 #[ignore = "slow: needs an older release"]
 fn peers_of_a_release_without_zones_and_new_ones_join_each_other_and_keep_the_same_state() {
     if let Some(old) = Old::without_zones() {
+        mix(&old);
+    }
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn peers_of_a_release_with_the_first_block_store_and_new_ones_join_each_other_and_keep_the_same_state() {
+    if let Some(old) = Old::with_first_block_store() {
         mix(&old);
     }
 }

@@ -161,8 +161,9 @@ fn files_survive_an_upgrade_from_the_last_release() {
 }
 
 #[test]
-fn the_block_index_is_migrated_without_a_command_and_then_refused_by_the_last_release() {
-    let Some(old) = older_build(support::LAST_RELEASE) else { return };
+#[ignore = "slow: needs an older release"]
+fn the_block_index_is_migrated_without_a_command_and_then_refused_by_0_17_3() {
+    let Some(old) = older_build("0.17.3") else { return };
     let tmp = tempfile::tempdir().expect("a folder");
     let mut before = Peer::init_by(&old, tmp.path().join("p0"), "p0", SECRET);
     before.start(&["daemon"]);
@@ -182,6 +183,13 @@ fn the_block_index_is_migrated_without_a_command_and_then_refused_by_the_last_re
         assert!(index() == migrated);
         after.does(&["state", "check"]);
     }
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn files_survive_an_upgrade_from_a_release_with_the_first_block_store() {
+    let Some(old) = older_build("0.17.3") else { return };
+    upgrade(&old, true);
 }
 
 #[test]

@@ -183,8 +183,9 @@ fn the_commands_for_a_split_keep_the_pins_and_files_of_both_sides() {
 }
 
 #[test]
-fn a_cluster_of_the_last_release_is_reported_and_joined_through_the_peerstore() {
-    let Some(program) = support::older_build(support::LAST_RELEASE) else { return };
+#[ignore = "slow: needs an older release"]
+fn a_cluster_of_0_17_3_is_reported_and_joined_through_the_peerstore() {
+    let Some(program) = support::older_build("0.17.3") else { return };
     let (tmp, [mut new]) = crdt_peers();
     let mut old = Peer::init_by(&program, tmp.path().join("old"), "old", SECRET);
     old.start(&["daemon"]);

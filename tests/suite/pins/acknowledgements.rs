@@ -87,7 +87,17 @@ fn consecutive_uploads_are_each_stored_before_they_are_acknowledged() {
 #[test]
 #[ignore = "slow: needs an older release"]
 fn consecutive_and_large_uploads_reach_and_come_from_the_last_release() {
-    let Some(release) = support::older_build(support::LAST_RELEASE) else { return };
+    exchange_uploads_with(support::LAST_RELEASE);
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn consecutive_and_large_uploads_reach_and_come_from_0_17_3() {
+    exchange_uploads_with("0.17.3");
+}
+
+fn exchange_uploads_with(release: &str) {
+    let Some(release) = support::older_build(release) else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let mut old = Peer::init_by(&release, folder.path().join("old"), "old", SECRET);
     let mut new = Peer::init(folder.path().join("new"), "new", SECRET);

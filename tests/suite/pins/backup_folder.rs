@@ -67,8 +67,9 @@ fn deleting_a_photo_stores_no_other_again_and_its_space_goes_with_its_last_backu
 }
 
 #[test]
-fn archives_of_the_last_release_are_reused_and_it_deletes_none_that_is_needed() {
-    let Some(program) = support::older_build(support::LAST_RELEASE) else { return };
+#[ignore = "slow: needs an older release"]
+fn archives_of_0_17_3_are_reused_and_it_deletes_none_that_is_needed() {
+    let Some(program) = support::older_build("0.17.3") else { return };
     let (source, backup) = with_album();
     let peer = &source.peers[0];
     let old = |args: &[&str]| {

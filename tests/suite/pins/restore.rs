@@ -398,7 +398,7 @@ fn an_archive_that_ends_early_and_a_list_that_was_changed_are_found() {
 #[test]
 #[ignore = "slow: needs an older release"]
 fn backups_of_earlier_releases_come_back() {
-    for release in ["0.7.0", "0.11.1", "0.13.0", support::LAST_RELEASE] {
+    for release in ["0.7.0", "0.11.1", "0.13.0", "0.17.3", support::LAST_RELEASE] {
         let Some(program) = support::older_build(release) else { return };
         let tmp = tempfile::tempdir().expect("folder");
         let mut old = Peer::init_by(&program, tmp.path().join("old"), "old", SECRET);

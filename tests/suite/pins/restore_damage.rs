@@ -234,6 +234,13 @@ fn random_damage_to_a_backup_of_the_last_release_costs_the_same() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
+fn random_damage_to_a_backup_without_shared_archives_costs_the_same() {
+    let Some(program) = support::older_build("0.17.3") else { return };
+    damage_at_random(&program, 40, 8);
+}
+
+#[test]
 #[ignore = "slow: CPU time"]
 fn much_random_damage_costs_exactly_the_files_that_it_touches() {
     damage_at_random(&executable(), 150, 25);

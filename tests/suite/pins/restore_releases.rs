@@ -44,7 +44,7 @@ fn assert_versions(peer: &Peer) {
 #[test]
 #[ignore = "slow: needs an older release"]
 fn every_kind_of_pin_comes_back_from_folders_and_streams() {
-    for release in ["0.7.0", "0.11.1", "0.13.0", support::LAST_RELEASE] {
+    for release in ["0.7.0", "0.11.1", "0.13.0", "0.17.3", support::LAST_RELEASE] {
         let Some(program) = older_build(release) else { return };
         let old = running(&program);
         let peer = &old.peers[0];
@@ -151,6 +151,12 @@ fn a_read_only_token_backs_up_an_old_board_whose_removed_user_leaves_nothing_to_
 #[test]
 fn a_board_of_the_last_release_is_backed_up_and_restored_to() {
     back_up_and_restore(support::LAST_RELEASE, true);
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn a_board_without_shared_archives_is_backed_up_and_restored_to() {
+    back_up_and_restore("0.17.3", true);
 }
 
 #[test]

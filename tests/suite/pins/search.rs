@@ -75,10 +75,11 @@ fn the_page_pins_and_unpins_without_touching_an_added_file() {
     assert_eq!(board.json("GET", "/files/file?format=stat"), listed);
 }
 
-/// The page can reach a board that runs the last release through the cluster's shared name.
+/// The page can reach a board that runs an older release through the cluster's shared name.
 #[test]
-fn the_last_release_refuses_the_requests_of_the_page_instead_of_changing_a_file() {
-    let Some(old) = support::older_build(support::LAST_RELEASE) else { return };
+#[ignore = "slow: needs an older release"]
+fn a_board_of_0_17_3_refuses_the_requests_of_the_page_instead_of_changing_a_file() {
+    let Some(old) = support::older_build("0.17.3") else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let mut board = Peer::init_by(&old, folder.path().join("old"), "old", &"ab".repeat(32));
     board.start(&["daemon"]);

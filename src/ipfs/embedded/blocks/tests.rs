@@ -5,6 +5,7 @@ mod lookups;
 pub(crate) mod migration;
 mod model;
 mod space;
+mod stored;
 
 use super::*;
 use crate::unixfs::hash::{cid_of, DAG_PB, RAW};

@@ -309,6 +309,21 @@ mod tests {
     }
 
     #[test]
+    fn a_journal_of_0_22_0_is_read_whole() {
+        let folder = tempfile::tempdir().unwrap();
+        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/node-0.22.0");
+        std::fs::copy(stored.join("announced.journal"), folder.path().join(FILE)).unwrap();
+        let journal = load(&folder);
+        assert!(journal.is_appendable(), "every change was understood");
+        assert!(!journal.move_to(&["/ip4/192.0.2.1/tcp/4002".parse().unwrap()]));
+        let [kept, dropped, expired] =
+            ["kept", "dropped", "expired"].map(|key| super::super::position_of(key.as_bytes()));
+        let renewed_at = 50_000;
+        assert_eq!([-1, 0].map(|secs| journal.contains(kept, renewed_at + secs)), [false, true]);
+        assert!(!journal.contains(dropped, renewed_at) && !journal.contains(expired, renewed_at));
+    }
+
+    #[test]
     fn damage_and_failed_writes_never_add_a_key_and_are_repaired() {
         let folder = tempfile::tempdir().unwrap();
         let (journal, file) = (load(&folder), folder.path().join(FILE));
