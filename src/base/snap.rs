@@ -24,8 +24,10 @@ pub fn advice_for(error: &io::Error) -> String {
     let Some(name) = instance().filter(|_| error.kind() == ErrorKind::PermissionDenied) else {
         return String::new();
     };
-    format!(
-        "; the snap can use your home folder only without sudo, and disks below /media and /mnt only after \
-         `sudo snap connect {name}:removable-media`"
-    )
+    // Root has no privileges in the snap, so the modes of files apply to it too.
+    let usable = match rustix::process::geteuid().is_root() {
+        true => "as root, the snap can write only to root's folders; it can use your home folder only without sudo",
+        false => "the snap can use your own files in your home folder, except hidden ones",
+    };
+    format!("; {usable}, and disks below /media and /mnt after `sudo snap connect {name}:removable-media`")
 }

@@ -346,7 +346,7 @@ pub(super) fn lock_with(
 ) -> Result<FileLock> {
     let path = folder.path();
     let is_busy = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
-    // Every release locks the folder itself. A snap may not do that, and NFS cannot.
+    // Every release locks the folder itself. A snap may not do that.
     let taken = match take(&File::open(path).context(format!("opening {}", path.display()))?) {
         Err(error) if !is_busy(&error) => {
             let mut options = File::options();

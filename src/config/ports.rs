@@ -55,7 +55,9 @@ fn try_bind(hosts: &[HostPort], port: u16) -> std::io::Result<()> {
 /// Binds the abstract Unix socket that reserves a port among pinfold processes. It is in the same network
 /// namespace as the port, and disappears with the process.
 fn bind_name(port: u16) -> std::io::Result<UnixDatagram> {
-    UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("pinfold-port-{port}"))?)
+    // A snap may bind only names that begin with its own.
+    let prefix = pinfold_base::snap::instance().map(|name| format!("snap.{name}.")).unwrap_or_default();
+    UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("{prefix}pinfold-port-{port}"))?)
 }
 
 /// Reserves a port until this process ends, unless another pinfold has done so.

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# What the hooks and start-peer share. They run as root, in the snap's confinement, with the shell of the base.
+# What the hooks and the scripts around the peer share. They run as root, in the snap's confinement, with the shell of the base.
 
 export IPFS_CLUSTER_PATH="${SNAP_COMMON:?}"
 # A person's variables have no part in what snapd does.

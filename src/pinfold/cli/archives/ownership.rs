@@ -8,17 +8,18 @@ use std::io;
 use std::os::unix::fs::{fchown, lchown, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// The user and group of the folder that a path is in. Giving a file to them fails harmlessly for anyone but
-/// root, and on FAT.
-fn owner(path: &Path) -> (Option<u32>, Option<u32>) {
-    folder_of(path).metadata().ok().map(|folder| (folder.uid(), folder.gid())).unzip()
+/// Gives a new file or folder to the owner of the folder that it is in. That fails harmlessly on FAT. Only
+/// root tries it, because a sandbox logs the attempts of others.
+fn hand_over(path: &Path, chown: impl FnOnce(Option<u32>, Option<u32>) -> io::Result<()>) {
+    if let Some(folder) = folder_of(path).metadata().ok().filter(|_| rustix::process::geteuid().is_root()) {
+        let _ = chown(Some(folder.uid()), Some(folder.gid()));
+    }
 }
 
 /// Creates a private file that must not exist yet.
 pub fn create_file(path: &Path) -> io::Result<File> {
-    let (user, group) = owner(path);
     let created = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path);
-    created.inspect(|file| _ = fchown(file, user, group))
+    created.inspect(|file| hand_over(path, |user, group| fchown(file, user, group)))
 }
 
 /// Opens a file for reading and writing, and creates it if necessary.
@@ -35,8 +36,7 @@ pub fn make_subfolder(path: &Path) -> Result<()> {
     let is_new = !path.exists();
     make_folder(path)?;
     if is_new {
-        let (user, group) = owner(path);
-        let _ = lchown(path, user, group);
+        hand_over(path, |user, group| lchown(path, user, group));
     }
     Ok(())
 }

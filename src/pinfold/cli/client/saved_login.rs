@@ -31,7 +31,9 @@ impl SavedLogin {
 
     pub fn path() -> Result<PathBuf> {
         let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let config = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")));
+        // The snap has a home folder of its own, and may not open the user's hidden files.
+        let chosen = folder("XDG_CONFIG_HOME").filter(|_| pinfold_base::snap::instance().is_none());
+        let config = chosen.or_else(|| Some(folder("HOME")?.join(".config")));
         config
             .map(|config| config.join("pinfold/login.json"))
             .ok_or_else(|| Error::invalid("there is no folder for the login: set HOME"))
