@@ -220,7 +220,7 @@ _pinfold_at() {
         flags='--local --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'backup')
         arguments='folder'
-        flags='--content --keep -k --no-secrets --scrub --secrets --verify --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--content --drop --keep -k --no-secrets --scrub --secrets --take-over --verify --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'backup-schedule')
         arguments='folder'
         flags='--board --at --keep -k --take-over --same-disk --now --wait -w --off --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -922,6 +922,7 @@ _pinfold_value() {
     'ipfs gc:timeout' | \
     'ipfs gc:t' | \
     'ipfs gc:basic-auth' | \
+    'backup:drop' | \
     'backup:keep' | \
     'backup:k' | \
     'backup:scrub' | \

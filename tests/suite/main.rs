@@ -146,6 +146,7 @@ mod pins {
     mod acknowledgements;
     mod backup;
     mod backup_folder;
+    mod backup_rotation;
     mod bulk_import;
     mod events;
     mod fresh_writes;

@@ -59,7 +59,7 @@ export async function changeSchedule() {
     const { place, path } = target();
     const count = place.folders.find((found) => tidy(found.path) === tidy(path))?.backups.length ?? 0;
     surplus.hidden = !keep.control.value || count <= Number(keep.control.value);
-    surplus.textContent = `This folder has ${count} backups. The next run deletes all but the newest ${keep.control.value}.`;
+    surplus.textContent = `This folder has ${count} backups. The next run deletes all but the newest ${keep.control.value} and the last good one.`;
   };
   keep.oninput = warnOfSurplus;
   const offerConfirmations = () => {

@@ -26,7 +26,7 @@ pub use runner::{
     BackupFolder, BackupPlace, BackupRunner, BackupTotals, FolderFacts, JobProgress, ListedBackup,
     ListedChange, MarkedFolder, RestoreSummary, SharedProgress, TreeVisitor,
 };
-pub use schedule::{ScheduleRequest, DEFAULT_FOLDER};
+pub use schedule::{ScheduleRequest, DEFAULT_FOLDER, MARKER_FILE};
 pub use status::BackupStatus;
 
 use crate::files::FileService;

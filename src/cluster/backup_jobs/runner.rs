@@ -38,6 +38,9 @@ pub trait BackupRunner: Send + Sync {
         approve: &dyn Fn(&FolderFacts) -> Result<()>,
     ) -> Result<MarkedFolder>;
 
+    /// Lets the cluster with the id `by` rotate all backups that a folder has now.
+    fn take_over(&self, folder: &str, by: &str) -> Result<()>;
+
     fn check_marker(&self, folder: &str, marker: u64) -> Result<()>;
 
     fn describe(&self, folder: &str, number: u64) -> Result<ListedBackup>;

@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 
 /// The name of the default backup folder, in the first place that a board allows.
 pub const DEFAULT_FOLDER: &str = "pinfold-backup";
+/// The file that distinguishes the scheduled folder from any other at the same path.
+pub const MARKER_FILE: &str = "schedule-id";
 const DEFAULT_MINUTE: u16 = 3 * 60;
 const DEFAULT_KEPT: u16 = 14;
 
@@ -135,6 +137,9 @@ impl BackupJobService {
             let folder = request.folder.clone().map_or_else(|| runner.default_folder(), Ok)?;
             let marked =
                 runner.mark(&folder, request.marker, &|facts| request.approve(&folder, facts, &own_ids))?;
+            if let Some(current_id) = own_ids.last().filter(|_| request.take_over) {
+                runner.take_over(&folder, current_id)?;
+            }
             Ok((folder, marked))
         })
         .await

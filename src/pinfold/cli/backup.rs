@@ -6,6 +6,7 @@
 //! | `manifest` | the files of one backup |
 //! | `snapshot` | fetching them from the peer |
 //! | `folder`, `space` | storing them in a folder; the space that is left free there |
+//! | `retention`, `inventory` | which backups go; whose backups a folder has |
 //! | `list`, `pack` | the pin list; archives with many pins |
 //! | `records` | the files in the list |
 //! | `source`, `checked` | reading an archive past bad sectors, and past damaged blocks |
@@ -20,11 +21,13 @@
 pub(super) mod checked;
 pub(super) mod damage;
 pub(super) mod folder;
+pub(crate) mod inventory;
 pub(super) mod list;
 pub(crate) mod manifest;
 pub(super) mod pack;
 pub(super) mod reading;
 pub(super) mod records;
+pub(super) mod retention;
 pub(super) mod snapshot;
 pub(super) mod source;
 pub(super) mod space;
@@ -38,23 +41,25 @@ use super::failure::{Failure, Outcome};
 use super::output::{pretty, Encoding, Output};
 use super::service;
 use super::text::plain;
-use folder::{FolderBackup, LatestBackup};
+use folder::{FolderBackup, LatestBackup, RotationReport};
 use hyper::Method;
 use manifest::{to_json, BackupPart, ContentCoverage, Manifest};
 use pinfold_base::advice::here;
 use pinfold_base::durable::make_folder;
 use pinfold_base::error::Kind;
 use pinfold_cluster::backup::LeftOut;
+use pinfold_cluster::backup_jobs::MARKER_FILE;
 use pinfold_config::{PeerFolder, ProgramName};
+use retention::Keep;
 use serde_json::json;
 use snapshot::{FetchedSnapshot, WithSecrets};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
-/// Backups that are kept, unless --keep says otherwise.
+/// The least number of backups that are kept, unless --keep says otherwise.
 const KEEP: usize = 14;
 /// Standard output or input, as a folder's name.
-const STANDARD_STREAM: &str = "-";
+pub(super) const STANDARD_STREAM: &str = "-";
 /// The number of the backup in a stream.
 const STREAM_NUMBER: u64 = 1;
 /// The default location within the peer's folder. The exports made at shutdown are numbered separately.
@@ -74,6 +79,22 @@ pub fn on_behalf(config: Option<&str>, command: &Parsed, encoding: Encoding) -> 
 
 fn is_witness(client: &Client) -> bool {
     client.call(&Method::GET, "/id").is_ok_and(|id| id.is_some_and(|id| id["role"] == "witness"))
+}
+
+/// Without `--keep`, a run in the schedule's folder keeps as many as the schedule does.
+fn default_keep(client: &Client, dir: &Path) -> Keep {
+    let scheduled = || {
+        dir.join(MARKER_FILE).symlink_metadata().ok()?;
+        usize::try_from(client.call(&Method::GET, "/backups/schedule").ok()??["keep"].as_u64()?).ok()
+    };
+    Keep::AtLeast(scheduled().map_or(KEEP, |scheduled| scheduled.max(KEEP)))
+}
+
+fn drop_one(dir: &Path, name: &str, encoding: Encoding) -> Outcome {
+    let _lock = FolderLock::shared(dir);
+    let list = folder::drop_by_name(dir, name)?.display().to_string();
+    writeln!(encoding.text_out(), "dropped {list}; the next backup with --content frees its space")?;
+    encoding.print_json(&json!({ "dropped": [list] }))
 }
 
 /// Runs `backup`.
@@ -101,6 +122,15 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
             "--scrub is part of a backup into a folder: use it with --content FOLDER, and without --verify",
         );
     }
+    let saves = args.content || args.keep.is_some() || args.take_over;
+    if args.drop.is_some() && (saves || args.verify || is_stream) {
+        return wrong("--drop only removes a backup from a folder: use it without other options");
+    }
+    if args.take_over && (args.verify || is_stream) {
+        return wrong(
+            "--take-over is part of a backup into a folder: use it with FOLDER, and without --verify",
+        );
+    }
     let dir = match &args.folder {
         Some(folder) => PathBuf::from(folder),
         None if args.content => return wrong(
@@ -108,6 +138,9 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         ),
         None => PeerFolder::find(config.map(Path::new), ProgramName::Pinfold)?.path().join(DEFAULT_FOLDER),
     };
+    if let Some(name) = &args.drop {
+        return drop_one(&dir, name, encoding);
+    }
     if args.verify {
         return verify::run(&dir.to_string_lossy(), &mut Output::stdout(encoding));
     }
@@ -135,12 +168,22 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         }
         fetched => fetched?,
     };
-    let backup = FolderBackup { dir: &dir, fetched: &fetched, keep: args.keep.unwrap_or(KEEP) };
-    let (latest, copied) = match args.content {
-        true => backup.save_with_content(client, scrub).map(|(latest, copied)| (latest, Some(copied)))?,
-        false => (backup.save_list()?, None),
+    let keep = args.keep.map_or_else(|| default_keep(client, &dir), Keep::Exactly);
+    let backup = FolderBackup::new(&dir, &fetched, keep);
+    if args.take_over {
+        backup.take_over()?;
+    }
+    let saved = match args.content {
+        true => backup.save_with_content(client, scrub).map(|(latest, copied)| (latest, Some(copied))),
+        false => backup.save_list().map(|latest| (latest, None)).map_err(Failure::from),
     };
-    report(&dir, latest, fetched.manifest.pins, copied, encoding)
+    let rotation = backup.finish();
+    // On a full disk, the backups that stay are the way out.
+    if encoding == Encoding::Text || saved.is_err() {
+        rotation.tell()?;
+    }
+    let (latest, copied) = saved?;
+    report(&dir, latest, fetched.manifest.pins, copied, &rotation, encoding)
 }
 
 /// Says what a folder holds. `pins` are those of the snapshot that was fetched.
@@ -149,8 +192,10 @@ fn report(
     latest: LatestBackup,
     pins: u64,
     copied: Option<CopySummary>,
+    rotation: &RotationReport,
     encoding: Encoding,
 ) -> Outcome {
+    let shown = |lists: &[PathBuf]| Vec::from_iter(lists.iter().map(|list| list.display().to_string()));
     let LatestBackup { number, manifest, not_saved } = latest;
     let mut out = Output::stdout(encoding);
     let list = dir.join(BackupPart::List.name(number));
@@ -173,6 +218,9 @@ fn report(
             "secrets": secrets,
             "content": copied,
             "left_out": left_out,
+            "dropped": shown(&rotation.dropped),
+            "spared": shown(&rotation.spared),
+            "others": shown(&rotation.others),
         }))?,
         (Encoding::Text, Some(copied)) => {
             out.text(&copied.text(&dir.join(archives::FOLDER).display().to_string()))?

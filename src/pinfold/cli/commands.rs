@@ -939,13 +939,16 @@ commands! {
              says what it left out. `restore` brings them back. Secrets are saved only on a board, in a file of their \
              own. A snapshot that equals the newest creates no new one, and one without pins never replaces another. \
              With --content, files are stored in FOLDER/content, each block once, for as long as a snapshot there \
-             needs it; only what is new is copied. If FOLDER is -, everything goes to standard output as a tar archive.",
+             needs it; only what is new is copied. Beyond --keep, the newest complete backup and the newest with content \
+             stay, and so do those of other clusters. If FOLDER is -, everything goes to standard output as a tar archive.",
         ) => {
         content: bool = Flag::switch("content", &[], "save the files themselves too; requires FOLDER"),
-        keep: Option<usize> = Flag::value("keep", &["k"], "N", "how many backups to keep").or("14"),
+        drop: Option<String> = Flag::value("drop", &[], "LIST", "only remove this backup from FOLDER, like pinset-000003.ndjson"),
+        keep: Option<usize> = Flag::value("keep", &["k"], "N", "how many backups to keep").or("14, or as many as there are"),
         no_secrets: bool = Flag::switch("no-secrets", &[], "leave out users, tokens, keys and the addresses of links"),
         scrub: Option<usize> = Flag::value("scrub", &[], "PERCENT", "with --content, verify this share of the archives, a different part each time, and mend them"),
         secrets: bool = Flag::switch("secrets", &[], "insist on them; standard output gets them only with this flag"),
+        take_over: bool = Flag::switch("take-over", &[], "let new backups replace those of other clusters that FOLDER has now"),
         verify: bool = Flag::switch("verify", &[], "check the backup in FOLDER, or on standard input; the next one mends what is damaged"),
         [folder: Option<String>]
     }

@@ -26,11 +26,13 @@ mod tree;
 use super::archives::store::ArchiveStore;
 use super::backup::checked::VerifiedSource;
 use super::backup::damage::{AffectedFile, DamageReport};
+use super::backup::inventory;
 use super::backup::list::{key, PinList};
-use super::backup::manifest::Manifest;
+use super::backup::manifest::{BackupPart, Manifest};
 use super::backup::reading::{self, BackupVisitor, SavedBackup};
+use super::backup::retention::{most_complete, BackupOwner};
 use super::backup::source::BackupBlocks;
-use super::backup::tell_left_out;
+use super::backup::{tell_left_out, STANDARD_STREAM};
 use super::client::{Client, MAX_ANSWER};
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
@@ -57,6 +59,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write as _};
+use std::path::Path;
 
 /// The result, as `--enc json` prints it.
 #[derive(Default, Serialize)]
@@ -114,6 +117,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     let only = args.only.as_deref().map(TreePath::parse).transpose();
     let scope = RestoreScope::new(only.map_err(|error| Failure::argument("parsing --only", error))?);
     let permission = AccountPolicy::find(client, args, scope.is_everything())?;
+    if args.from != STANDARD_STREAM {
+        point_out_others(Path::new(&args.from))?;
+    }
     let is_older_board = older_boards::older(client, older_boards::MERGE).is_some();
     let mut restoring = Restorer {
         sender: PinSender::new(client, Progress::start(JobProgress::RESTORING, Unit::Bytes, 0)),
@@ -203,6 +209,25 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
         ctl.out.json(&json!(report))?;
     }
     report.is_complete().then_some(()).ok_or(Failure::Found)
+}
+
+/// A folder's newest backup may be of the cluster that has replaced the lost one, or of a run that failed.
+fn point_out_others(from: &Path) -> Outcome {
+    // Reading the backup reports what is wrong with `from`.
+    let newest = reading::locate(from).ok().filter(|(folder, _)| *folder == from).map(|(_, list)| list);
+    let Some(manifest) = newest.as_deref().and_then(Manifest::of_list) else { return Ok(()) };
+    let backups = inventory::backups_in(from, &manifest.snapshot)?;
+    let own = backups.iter().filter(|backup| backup.owner == BackupOwner::Own);
+    let best = most_complete(own).map(|number| from.join(BackupPart::List.name(number)));
+    let better = best.filter(|best| Some(best) != newest.as_ref());
+    let hints = [
+        better.map(|list| format!("{} is older, but lacks less content", list.display())),
+        inventory::describe_others(&inventory::lists_of_others(from, &backups)),
+    ];
+    for hint in hints.iter().flatten() {
+        writeln!(io::stderr(), "{hint}; to restore that one, name it instead of the folder")?;
+    }
+    Ok(())
 }
 
 impl BackupVisitor for Restorer<'_> {

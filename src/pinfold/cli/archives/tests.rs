@@ -6,6 +6,7 @@ use super::*;
 use crate::cli::backup::folder::FolderBackup;
 use crate::cli::backup::list::pins;
 use crate::cli::backup::manifest::{sha256, BackupPart};
+use crate::cli::backup::retention::Keep;
 use crate::cli::backup::snapshot::FetchedSnapshot;
 use crate::cli::failure::{Failure, Outcome};
 use pinfold_ipfs::car::{self, SalvageReader};
@@ -99,7 +100,9 @@ impl Fixture {
         let manifest = serde_json::from_str(&manifest.to_string()).unwrap();
         let fetched = &FetchedSnapshot { manifest, secrets: None, files: [(BackupPart::List, list)].into() };
         self.sent.set(0);
-        Ok(FolderBackup { dir: self.folder.path(), fetched, keep }.save_with_content(self, scrub)?.1)
+        Ok(FolderBackup::new(self.folder.path(), fetched, Keep::Exactly(keep))
+            .save_with_content(self, scrub)?
+            .1)
     }
 
     fn content(&self) -> PathBuf {

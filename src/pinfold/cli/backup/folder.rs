@@ -3,18 +3,21 @@
 //! The content is copied first, then the list is written, and only then are older backups removed. So an
 //! interrupted run leaves every backup as it was, and the next one finds its blocks.
 
+use super::inventory::{self, TakeOver};
 use super::manifest::{
     read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest, UNFINISHED,
 };
+use super::retention::{spared, surplus, Keep};
 use super::snapshot::FetchedSnapshot;
 use super::space::DiskReserve;
 use crate::cli::archives::store::remove;
 use crate::cli::archives::{self, BlockSource, CopySummary, FolderContent};
 use crate::cli::failure::{Failure, Outcome};
-use pinfold_base::durable::{sync_folder, write_private, write_private_with};
-use pinfold_base::error::{Context as _, Kind, Result};
+use pinfold_base::durable::{folder_of, sync_folder, write_private, write_private_with};
+use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_cluster::backup::SavedSecrets;
 use pinfold_state::transfer::BackupRotation;
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Seek as _, Write};
 use std::path::{Path, PathBuf};
@@ -28,13 +31,65 @@ pub struct LatestBackup {
     pub not_saved: Option<&'static str>,
 }
 
-pub struct FolderBackup<'a> {
-    pub dir: &'a Path,
-    pub fetched: &'a FetchedSnapshot,
-    pub keep: usize,
+/// Each backup is named by its list.
+pub struct RotationReport {
+    pub dropped: Vec<PathBuf>,
+    /// Those that stay beyond the number to keep.
+    pub spared: Vec<PathBuf>,
+    pub others: Vec<PathBuf>,
 }
 
-impl FolderBackup<'_> {
+impl RotationReport {
+    pub fn tell(&self) -> io::Result<()> {
+        let mut err = io::stderr();
+        for list in &self.dropped {
+            writeln!(err, "dropped {}", list.display())?;
+        }
+        for list in &self.spared {
+            writeln!(err, "{} stays because the newer backups hold less; --drop removes it", list.display())?;
+        }
+        match inventory::describe_others(&self.others) {
+            Some(others) => writeln!(err, "{others}; they stay until you use --drop LIST or --take-over"),
+            None => Ok(()),
+        }
+    }
+}
+
+pub struct FolderBackup<'a> {
+    dir: &'a Path,
+    fetched: &'a FetchedSnapshot,
+    keep: Keep,
+    dropped: RefCell<Vec<PathBuf>>,
+}
+
+impl<'a> FolderBackup<'a> {
+    pub fn new(dir: &'a Path, fetched: &'a FetchedSnapshot, keep: Keep) -> Self {
+        FolderBackup { dir, fetched, keep, dropped: RefCell::default() }
+    }
+
+    /// What this run has done to the older backups, even if it failed afterwards.
+    pub fn finish(self) -> RotationReport {
+        // A folder that cannot be listed has failed the run already.
+        let backups = inventory::backups_in(self.dir, &self.fetched.manifest.snapshot).unwrap_or_default();
+        let spared = spared(&backups, self.keep).into_iter();
+        RotationReport {
+            dropped: self.dropped.into_inner(),
+            spared: spared.map(|number| self.dir.join(BackupPart::List.name(number))).collect(),
+            others: inventory::lists_of_others(self.dir, &backups),
+        }
+    }
+
+    /// Lets this cluster rotate all backups that the folder has now, in this run and in later ones.
+    pub fn take_over(&self) -> Result<()> {
+        let snapshot = &self.fetched.manifest.snapshot;
+        let all = inventory::backups_in(self.dir, snapshot)?.into_iter();
+        TakeOver::record(
+            self.dir,
+            &snapshot.cluster,
+            all.map(|backup| (backup.number, backup.cluster)).collect(),
+        )
+    }
+
     pub fn save_list(&self) -> Result<LatestBackup> {
         self.remaining()?.map_or_else(|| self.store(self.fetched.manifest.clone()), Ok)
     }
@@ -70,7 +125,7 @@ impl FolderBackup<'_> {
             let path = self.dir.join(&name);
             let is_abandoned = path != self.unfinished_list() || self.fetched.manifest.pins == 0;
             if unfinished_cluster(&name).is_some() && is_abandoned && !self.has_any_content()? {
-                self.remove_strays()?;
+                remove_strays(self.dir)?;
                 std::fs::rename(&path, self.dir.join(BackupPart::List.name(self.next_number()?)))
                     .context(format!("renaming {}", path.display()))?;
             }
@@ -120,14 +175,21 @@ impl FolderBackup<'_> {
     /// Frees what neither the snapshot nor the backups that are to be kept need. Returns whether there was
     /// any.
     fn make_room(&self) -> Outcome<bool> {
-        let mut lists = Vec::from_iter(BackupRotation::of(self.dir)?.all());
-        // No new backup takes their place yet, so the last one with content stays.
-        let droppable =
-            lists.iter().rposition(|list| has_content(list)).filter(|_| self.fetched.manifest.pins > 0);
-        lists.truncate(lists.len().saturating_sub(self.keep).min(droppable.unwrap_or(0)));
-        lists.iter().try_for_each(|list| remove(list))?;
-        self.remove_strays()?;
-        Ok(FolderContent::open(self.dir)?.free_for(self.list())? || !lists.is_empty())
+        let has_dropped = self.fetched.manifest.pins > 0 && self.rotate(0)?;
+        remove_strays(self.dir)?;
+        Ok(FolderContent::open(self.dir)?.free_for(self.list())? || has_dropped)
+    }
+
+    /// Removes the lists of the backups that go, now that `added` are new. Returns whether there were any.
+    fn rotate(&self, added: usize) -> Result<bool> {
+        let backups = inventory::backups_in(self.dir, &self.fetched.manifest.snapshot)?;
+        let numbers = surplus(&backups, self.keep, added);
+        for number in &numbers {
+            let list = self.dir.join(BackupPart::List.name(*number));
+            remove(&list)?;
+            self.dropped.borrow_mut().push(list);
+        }
+        Ok(!numbers.is_empty())
     }
 
     fn list(&self) -> &File {
@@ -173,31 +235,54 @@ impl FolderBackup<'_> {
     fn store(&self, manifest: Manifest) -> Result<LatestBackup> {
         let number = self.next_number()?;
         // What an interrupted backup left under this number must not become part of this one.
-        self.remove_strays()?;
-        let added = BackupRotation::of(self.dir)?.add(self.keep, |out| {
+        remove_strays(self.dir)?;
+        let added = write_private_with(&self.dir.join(BackupPart::List.name(number)), |out| {
             self.copy(self.list(), out)?;
             for (part, file) in self.fetched.files.iter().filter(|(part, _)| **part != BackupPart::List) {
                 write_private_with(&self.dir.join(part.name(number)), |out| self.copy(file, out))?;
             }
             write_private(&self.dir.join(BackupPart::Manifest.name(number)), &manifest.encode()?)
         });
-        added.and(self.remove_strays())?;
+        added.and_then(|()| self.rotate(1)).and(remove_strays(self.dir))?;
         Ok(LatestBackup { number, manifest: Some(manifest), not_saved: None })
     }
+}
 
-    /// Removes the files of backups whose list is gone.
-    fn remove_strays(&self) -> Result<()> {
-        // A list must not come back after a power cut once anything of it has been deleted.
-        sync_folder(self.dir)?;
-        archives::each_name(self.dir, |name| match BackupPart::of(&name) {
-            Some((part, number))
-                if part != BackupPart::List && !self.dir.join(BackupPart::List.name(number)).exists() =>
-            {
-                remove(&self.dir.join(name))
-            }
-            _ => Ok(()),
-        })
+/// Drops the backup whose list has this name or path. The next backup with content frees its blocks.
+pub fn drop_by_name(dir: &Path, name: &str) -> Result<PathBuf> {
+    let unknown = || {
+        Error::not_found(format!(
+            "{} has no backup {name:?}: name one of its lists, such as {}",
+            dir.display(),
+            BackupPart::List.name(1)
+        ))
+    };
+    let given = Path::new(name);
+    let is_in_dir = !name.contains('/')
+        || matches!((folder_of(given).canonicalize(), dir.canonicalize()), (Ok(named), Ok(dir)) if named == dir);
+    let file = given.file_name().filter(|_| is_in_dir && BackupPart::number_of_list(given).is_some());
+    let list = dir.join(file.ok_or_else(unknown)?);
+    match std::fs::remove_file(&list) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(unknown()),
+        removed => removed.context(format!("removing {}", list.display()))?,
     }
+    remove_strays(dir).map(|()| list)
+}
+
+/// Removes the files of backups whose list is gone.
+fn remove_strays(dir: &Path) -> Result<()> {
+    // A list must not come back after a power cut once anything of it has been deleted.
+    sync_folder(dir)?;
+    archives::each_name(dir, |name| match BackupPart::of(&name) {
+        Some((part, number)) if part != BackupPart::List => {
+            let list = dir.join(BackupPart::List.name(number));
+            match list.try_exists().context(format!("looking for {}", list.display()))? {
+                true => Ok(()),
+                false => remove(&dir.join(name)),
+            }
+        }
+        _ => Ok(()),
+    })
 }
 
 fn has_content(list: &Path) -> bool {

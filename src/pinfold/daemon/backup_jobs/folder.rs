@@ -2,6 +2,7 @@
 //! would reach the directory underneath the mount point.
 
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_cluster::backup_jobs::MARKER_FILE;
 use rustix::fs::{self, Access, Mode, OFlags};
 use rustix::io::Errno;
 use std::ffi::OsStr;
@@ -11,8 +12,6 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// The file that distinguishes the scheduled folder from any other at the same path.
-const MARKER: &str = "schedule-id";
 const MAX_MARKER: u64 = 64;
 
 pub(super) struct OpenFolder {
@@ -82,7 +81,7 @@ impl OpenFolder {
     }
 
     pub fn has_marker(&self, marker: u64) -> bool {
-        let file = self.open_inside(MARKER.as_ref(), OFlags::RDONLY);
+        let file = self.open_inside(MARKER_FILE.as_ref(), OFlags::RDONLY);
         let text = file.ok().and_then(|file| io::read_to_string(file.take(MAX_MARKER)).ok());
         text.is_some_and(|text| u64::from_str_radix(text.trim(), 16) == Ok(marker))
     }
@@ -90,7 +89,7 @@ impl OpenFolder {
     pub fn write_marker(&self, marker: u64) -> Result<()> {
         let write = || {
             let mut file =
-                self.open_inside(MARKER.as_ref(), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)?;
+                self.open_inside(MARKER_FILE.as_ref(), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)?;
             writeln!(file, "{marker:016x}")?;
             file.sync_all()?;
             self.file.sync_all()

@@ -13,6 +13,7 @@ mod folder;
 mod places;
 pub(crate) mod reports;
 
+use crate::cli::backup::inventory::TakeOver;
 use crate::cli::backup_listing;
 use async_trait::async_trait;
 use child::JobCommand;
@@ -59,6 +60,13 @@ impl BackupRunner for ChildRunner {
         approve: &dyn Fn(&FolderFacts) -> Result<()>,
     ) -> Result<MarkedFolder> {
         self.0.mark(folder, marker, approve)
+    }
+
+    fn take_over(&self, folder: &str, by: &str) -> Result<()> {
+        let folder = self.0.open(folder)?;
+        let listed = backup_listing::backups_in(&folder.handle())?.into_iter();
+        let backups = listed.map(|mut backup| (backup.number, backup.clusters.pop())).collect();
+        TakeOver::record(&folder.handle(), by, backups)
     }
 
     fn check_marker(&self, folder: &str, marker: u64) -> Result<()> {

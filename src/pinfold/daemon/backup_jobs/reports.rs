@@ -90,7 +90,8 @@ impl JobOutput {
 pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTotals> {
     if output.status.code() == Some(Kind::Full.exit_code().into()) {
         return Err(Error::full(format!(
-            "the disk of {:?} is full: free some space, keep fewer backups, or use a larger one",
+            "the disk of {:?} is full: free some space, keep fewer backups, or use a larger one; another cluster's backups and \
+             the last good one stay until `pinfold backup --drop` removes them",
             folder.path
         )));
     }

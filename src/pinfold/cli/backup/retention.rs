@@ -1,0 +1,146 @@
+//! Decides which backups of a folder go, for the command and the schedule alike. It does no I/O.
+//!
+//! A cluster rotates only its own backups. Its newest ones stay, and beyond their number its newest complete
+//! one and its newest with content, so that runs which fail or save less never cost the last good backup.
+
+use std::cmp::Reverse;
+
+/// How many of its newest backups a cluster keeps.
+#[derive(Clone, Copy, Debug)]
+pub enum Keep {
+    /// As `--keep` says.
+    Exactly(usize),
+    /// This many, or as many as there are: a default must not delete what somebody has collected.
+    AtLeast(usize),
+}
+
+/// Whose a backup is, as one cluster sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupOwner {
+    /// This cluster or one of its ancestors has made it.
+    Own,
+    TakenOver,
+    /// Another cluster's, or without a readable manifest.
+    Other,
+}
+
+#[derive(Clone, Debug)]
+pub struct KeptBackup {
+    pub number: u64,
+    /// `None` without a readable manifest.
+    pub cluster: Option<String>,
+    pub owner: BackupOwner,
+    /// How many pins lack content; `None` if it has no content at all.
+    pub lacking: Option<u64>,
+    /// Whether its maker could see the private folders too.
+    pub has_everybody: bool,
+}
+
+/// The newest of the backups that lack the least content. With a pin that nobody provides, none is complete.
+pub fn most_complete<'b>(backups: impl Iterator<Item = &'b KeptBackup>) -> Option<u64> {
+    let ranks = backups.filter_map(|backup| Some((Reverse(backup.lacking?), backup.number)));
+    ranks.max().map(|(_, number)| number)
+}
+
+/// The backups that stay however old they are. Those that were taken over count until the cluster has content
+/// of its own there.
+fn last_good(backups: &[KeptBackup]) -> [Option<u64>; 3] {
+    let with_content =
+        |owner| backups.iter().filter(move |backup| backup.owner == owner && backup.lacking.is_some());
+    let has_own = with_content(BackupOwner::Own).next().is_some();
+    let candidates = with_content(if has_own { BackupOwner::Own } else { BackupOwner::TakenOver });
+    [
+        candidates.clone().next_back().map(|backup| backup.number),
+        most_complete(candidates.clone()),
+        most_complete(candidates.filter(|backup| backup.has_everybody)),
+    ]
+}
+
+/// The backups beyond the number to keep: those that stay as the last good ones, and the rest.
+fn beyond(backups: &[KeptBackup], keep: Keep) -> (Vec<u64>, Vec<u64>) {
+    let (Keep::Exactly(count) | Keep::AtLeast(count)) = keep;
+    let rotated = backups.iter().filter(|backup| backup.owner != BackupOwner::Other);
+    let older = rotated.clone().take(rotated.count().saturating_sub(count.max(1)));
+    let good = last_good(backups);
+    older.map(|backup| backup.number).partition(|number| good.contains(&Some(*number)))
+}
+
+/// The numbers of the backups that go. `backups` are sorted, oldest first, and the last `added` are new.
+pub fn surplus(backups: &[KeptBackup], keep: Keep, added: usize) -> Vec<u64> {
+    let (_, mut older) = beyond(backups, keep);
+    if let Keep::AtLeast(_) = keep {
+        older.truncate(added);
+    }
+    older
+}
+
+/// The numbers of the backups that stay only because the newer ones hold less.
+pub fn spared(backups: &[KeptBackup], keep: Keep) -> Vec<u64> {
+    beyond(backups, keep).0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use testkit::dice::Dice;
+
+    /// One letter for each backup, numbered from 1: `c`omplete, `p`artial, `w`orse, `l`ist only, or complete
+    /// but `f`iltered. `t` is complete and taken over, and `C` another cluster's.
+    fn folder(letters: &str) -> Vec<KeptBackup> {
+        (1..).zip(letters.chars()).map(|(number, letter)| backup(number, letter)).collect()
+    }
+
+    fn backup(number: u64, letter: char) -> KeptBackup {
+        let lacking = match letter {
+            'l' => None,
+            'p' => Some(1),
+            'w' => Some(2),
+            _ => Some(0),
+        };
+        let owner = match letter {
+            'C' => BackupOwner::Other,
+            't' => BackupOwner::TakenOver,
+            _ => BackupOwner::Own,
+        };
+        KeptBackup { number, cluster: None, owner, lacking, has_everybody: letter != 'f' }
+    }
+
+    #[test]
+    fn the_last_good_backup_and_those_of_other_clusters_stay() {
+        for (letters, keep, expected) in [
+            ("cccc", Keep::Exactly(2), &[1, 2][..]),
+            ("ccppp", Keep::Exactly(2), &[1, 3]),
+            ("cppll", Keep::Exactly(1), &[2, 4]),
+            ("cpc", Keep::Exactly(1), &[1, 2]),
+            ("ppp", Keep::Exactly(1), &[1, 2]),
+            ("ppww", Keep::Exactly(1), &[1, 3]),
+            ("ccff", Keep::Exactly(1), &[1, 3]),
+            ("ttl", Keep::Exactly(1), &[1]),
+            ("ctl", Keep::Exactly(1), &[2]),
+            ("CCcCcc", Keep::Exactly(2), &[3]),
+            ("cCpp", Keep::Exactly(1), &[3]),
+            ("ccccc", Keep::AtLeast(2), &[1]),
+            ("cpppp", Keep::AtLeast(2), &[2]),
+            ("CCCcc", Keep::AtLeast(2), &[]),
+        ] {
+            assert_eq!(surplus(&folder(letters), keep, 1), expected, "{letters} {keep:?}");
+        }
+        assert!(surplus(&folder("ccccc"), Keep::AtLeast(2), 0).is_empty());
+        assert_eq!(spared(&folder("Ccpl"), Keep::Exactly(1)), [2, 3]);
+    }
+
+    #[test]
+    fn a_default_neither_lowers_the_number_of_backups_nor_lets_it_grow_for_ever() {
+        let mut dice = Dice::new("retention");
+        for first in [0, 3, 9] {
+            let mut backups = folder(&"c".repeat(first));
+            for number in 10..500 {
+                let before = backups.len();
+                backups.push(backup(number, ['c', 'f', 'p', 'w', 'l', 'l'][dice.below(6) as usize]));
+                let dropped = surplus(&backups, Keep::AtLeast(3), 1);
+                backups.retain(|backup| !dropped.contains(&backup.number));
+                assert!((before..=first.max(3 + 3)).contains(&backups.len()), "{backups:?}");
+            }
+        }
+    }
+}
