@@ -25,11 +25,12 @@ fn back_up(peer: &Peer, folder: &str, options: &[&str]) -> (i32, serde_json::Val
 
 /// Adds copies of the first backup, as many nights would.
 fn multiply(folder: &str, last: u64) {
-    for entry in Vec::from_iter(fs::read_dir(folder).unwrap().map(Result::unwrap)) {
-        let name = entry.file_name().into_string().unwrap();
+    for entry in Vec::from_iter(fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry")))
+    {
+        let name = entry.file_name().into_string().expect("UTF-8");
         for number in (2..=last).filter(|_| name.contains("000001")) {
             let copy = name.replace("000001", &format!("{number:06}"));
-            fs::copy(entry.path(), Path::new(folder).join(copy)).unwrap();
+            fs::copy(entry.path(), Path::new(folder).join(copy)).expect("copied");
         }
     }
 }

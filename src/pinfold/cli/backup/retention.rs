@@ -136,7 +136,7 @@ mod tests {
             let mut backups = folder(&"c".repeat(first));
             for number in 10..500 {
                 let before = backups.len();
-                backups.push(backup(number, ['c', 'f', 'p', 'w', 'l', 'l'][dice.below(6) as usize]));
+                backups.push(backup(number, ['c', 'f', 'p', 'w', 'l', 'l'][dice.below(6)]));
                 let dropped = surplus(&backups, Keep::AtLeast(3), 1);
                 backups.retain(|backup| !dropped.contains(&backup.number));
                 assert!((before..=first.max(3 + 3)).contains(&backups.len()), "{backups:?}");
