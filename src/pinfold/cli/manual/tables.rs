@@ -72,6 +72,8 @@ pub(super) const VARIABLES: &[(&str, &str)] = &[
         "Set by systemd: where the peer reports that it is ready, its status, and when it needs more \
         time.",
     ),
+    ("SNAP_INSTANCE_NAME", "Set by snapd: in the snap of pinfold, messages suggest the commands of `snap`."),
+    ("SNAP_COMMON", "Set by snapd: the folder of the peer in the snap."),
     (
         "WATCHDOG_USEC",
         "Set by systemd: how often the watchdog is fed, as long as consensus makes progress and the \
