@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The snap's name on this machine; `None` outside it. A terminal that is itself a snap passes on snapd's
 /// variables too, so their presence proves nothing.
@@ -30,4 +31,36 @@ pub fn advice_for(error: &io::Error) -> String {
         false => "the snap can use your own files in your home folder, except hidden ones",
     };
     format!("; {usable}, and disks below /media and /mnt after `sudo snap connect {name}:removable-media`")
+}
+
+/// An access that is not repeated once it has been denied, because a sandbox logs every denial.
+pub struct DeniableAccess(AtomicBool);
+
+impl DeniableAccess {
+    pub const fn untried() -> DeniableAccess {
+        DeniableAccess(AtomicBool::new(false))
+    }
+
+    pub fn attempt<T>(&self, access: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if self.0.load(Ordering::Relaxed) {
+            return Err(ErrorKind::PermissionDenied.into());
+        }
+        access().inspect_err(|error| {
+            self.0.fetch_or(error.kind() == ErrorKind::PermissionDenied, Ordering::Relaxed);
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_denial_is_final() {
+        let access = DeniableAccess::untried();
+        for (kind, works_again) in [(ErrorKind::TimedOut, true), (ErrorKind::PermissionDenied, false)] {
+            access.attempt(|| Err::<(), _>(kind.into())).unwrap_err();
+            assert_eq!(access.attempt(|| Ok(())).is_ok(), works_again);
+        }
+    }
 }

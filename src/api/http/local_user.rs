@@ -3,10 +3,10 @@
 //! Such a program may read the folder anyway. Linux lists all TCP sockets of the machine with their users;
 //! the other end of a connection over the network is not among them.
 
+use pinfold_base::snap::DeniableAccess;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 const IPV4_LIST: &str = "/proc/self/net/tcp";
 const IPV6_LIST: &str = "/proc/self/net/tcp6";
@@ -18,16 +18,9 @@ const ESTABLISHED: &str = "01";
 /// Whether the program at `client`, which has a connection to us, runs as our user. `false` if that cannot be
 /// determined.
 pub(super) fn is_ours(client: SocketAddr) -> bool {
-    // The page asks often, and a sandbox logs every access that it denies.
-    static IS_DENIED: AtomicBool = AtomicBool::new(false);
-    if IS_DENIED.load(Ordering::Relaxed) {
-        return false;
-    }
+    static LISTS: DeniableAccess = DeniableAccess::untried();
     let own = rustix::process::geteuid().as_raw();
-    is_of_user(client, own, File::open).unwrap_or_else(|error| {
-        IS_DENIED.fetch_or(error.kind() == ErrorKind::PermissionDenied, Ordering::Relaxed);
-        false
-    })
+    LISTS.attempt(|| is_of_user(client, own, File::open)).unwrap_or(false)
 }
 
 /// Fails unless both lists are read whole, because the unread part may have the client's own socket.

@@ -123,10 +123,9 @@ fn mail(to: &str, notice: &Notice) -> Result<()> {
             started => return feed(started, letter.as_bytes()),
         }
     }
-    let is_set = |name: &str| std::env::var_os(name).is_some();
-    Err(Error::unavailable(if is_set("SNAP") {
+    Err(Error::unavailable(if pinfold_base::snap::instance().is_some() {
         "a snap cannot reach the mail program of this machine: use notifications.webhook"
-    } else if is_set("container") {
+    } else if std::env::var_os("container").is_some() {
         "this container has no mail program: use notifications.webhook"
     } else {
         "this machine has no sendmail: install a mail program that provides it, such as msmtp-mta"

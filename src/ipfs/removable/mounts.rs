@@ -6,11 +6,11 @@
 //! An empty mount point that a sandbox has bind-mounted onto itself must never be mistaken for a mounted
 //! disk.
 
+use pinfold_base::snap::DeniableAccess;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 const FSTAB: &str = "/etc/fstab";
 const MOUNTINFO: &str = "/proc/self/mountinfo";
@@ -121,17 +121,10 @@ fn real(path: &Path) -> PathBuf {
     }
 }
 
-/// The kernel's list of mounts. A sandbox logs every access that it denies, and the disk is probed every
-/// second, so a denial is final for this process.
+/// The kernel's list of mounts.
 fn mountinfo() -> Option<String> {
-    static IS_DENIED: AtomicBool = AtomicBool::new(false);
-    if IS_DENIED.load(Ordering::Relaxed) {
-        return None;
-    }
-    let is_denied = |error: &std::io::Error| error.kind() == std::io::ErrorKind::PermissionDenied;
-    let text = std::fs::read_to_string(MOUNTINFO);
-    IS_DENIED.fetch_or(text.as_ref().is_err_and(is_denied), Ordering::Relaxed);
-    text.ok()
+    static LIST: DeniableAccess = DeniableAccess::untried();
+    LIST.attempt(|| std::fs::read_to_string(MOUNTINFO)).ok()
 }
 
 /// The state of the mount that contains `folder`.

@@ -405,9 +405,9 @@ impl Ctl<'_> {
             Encoding::Text => dot::graph(&graph, args.all_ipfs_peers),
         };
         match &args.file {
-            Some(file) => {
-                std::fs::write(file, text).map_err(|e| Failure::file(format!("writing {file}"), &e))
-            }
+            Some(file) => super::private_output::create(file.as_ref())
+                .and_then(|mut out| out.write_all(text.as_bytes()))
+                .map_err(|e| Failure::file(format!("writing {file}"), &e)),
             None => self.out.text(&text),
         }
     }

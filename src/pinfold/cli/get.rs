@@ -81,6 +81,7 @@ pub fn get(ctl: &mut Ctl<'_>, args: &commands::Get) -> Outcome {
     let target = destination::choose(args.output.as_deref(), name, |folder| {
         args.resume && destination::is_earlier_download(ctl.client, &address, name, folder)
     });
+    super::private_output::protect(&target);
     let failed = |error: &io::Error| Failure::file(format!("writing {}", shown(&target)), error);
     if !args.force && !args.resume && fs::symlink_metadata(&target).is_ok() {
         let why =

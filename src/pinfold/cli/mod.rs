@@ -69,6 +69,7 @@ mod open;
 mod pinning;
 pub(crate) mod port80;
 mod preflight;
+mod private_output;
 mod public;
 mod questions;
 mod recover;

@@ -4,6 +4,7 @@
 use super::commands;
 use super::failure::{Failure, Outcome};
 use super::output::Encoding;
+use super::private_output;
 use super::questions::{must_agree, yes};
 use super::text::plain;
 use crate::daemon::{self, ImportOutcome, ImportOverrides, UpgradeClearance, UpgradeOutcome};
@@ -36,7 +37,9 @@ impl<'a> ExportFile<'a> {
             |error: io::Error| io::Error::new(error.kind(), format!("cannot create {}: {error}", self.path));
         match &mut self.file {
             Some(file) => Ok(file),
-            none => Ok(none.insert(BufWriter::new(File::create(self.path).map_err(named)?))),
+            none => {
+                Ok(none.insert(BufWriter::new(private_output::create(self.path.as_ref()).map_err(named)?)))
+            }
         }
     }
 

@@ -436,7 +436,12 @@ fn all_that_a_peer_creates_in_its_own_open_folder_is_private() {
     peer.does(&["scrub", "--wait"]);
     peer.does(&["config", "set", "cluster.peername=attic"]);
     peer.does(&["change-secret"]);
+    let [note, graph, export] = ["note", "graph", "export"].map(|name| format!("{}/{name}", peer.path()));
+    peer.does(&["get", "note", "-o", &note]);
+    peer.does(&["health", "graph", "--file", &graph]);
     peer.stop();
+    std::fs::write(&export, "an earlier export").expect("written");
+    peer.does(&["state", "export", "-f", &export]);
     let open = ["-mindepth", "1", "-maxdepth", "1", "-perm", "/077"];
     assert_eq!(ok(Command::new("find").arg(&peer.folder).args(open).output().expect("find")), "");
 }

@@ -156,7 +156,7 @@ const BOOTSTRAP: CommandAction = CommandAction::Refuse(
 );
 const SHUTDOWN: CommandAction = CommandAction::Refuse(
     "this IPFS node is part of the pinfold daemon and cannot be shut down separately: stop the daemon (systemctl \
-     stop pinfold)",
+     stop pinfold, or snap stop pinfold)",
 );
 const PING: CommandAction = CommandAction::Refuse(
     "the embedded IPFS node does not offer ping: ipfs swarm peers shows who is connected",

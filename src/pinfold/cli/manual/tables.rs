@@ -74,6 +74,7 @@ pub(super) const VARIABLES: &[(&str, &str)] = &[
     ),
     ("SNAP_INSTANCE_NAME", "Set by snapd: in the snap of pinfold, messages suggest the commands of `snap`."),
     ("SNAP_COMMON", "Set by snapd: the folder of the peer in the snap."),
+    ("container", "Set in a container: messages suggest a webhook instead of a mail program."),
     (
         "WATCHDOG_USEC",
         "Set by systemd: how often the watchdog is fed, as long as consensus makes progress and the \

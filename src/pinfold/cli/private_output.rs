@@ -1,0 +1,34 @@
+//! Keeps the files that a command writes into a peer's folder private.
+//!
+//! The snap cannot close its folders to other users, and they are among the few places where root can write.
+//! Elsewhere the caller's umask applies, since scripts hand such files to other users.
+
+use pinfold_base::durable::folder_of;
+use pinfold_base::snap;
+use rustix::fs::Mode;
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+/// If `output` is in a peer's folder, makes all that this process creates from now on private, and returns
+/// true.
+pub(super) fn protect(output: &Path) -> bool {
+    let Ok(folder) = folder_of(output).canonicalize() else { return false };
+    let is_in_snap = snap::folder().is_some_and(|common| folder.starts_with(folder_of(&common)));
+    let is_private = is_in_snap || folder.join("identity.json").symlink_metadata().is_ok();
+    if is_private {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    }
+    is_private
+}
+
+/// Creates or empties a file that the user has named.
+pub(super) fn create(output: &Path) -> io::Result<File> {
+    let is_private = protect(output);
+    let file = File::create(output)?;
+    if is_private && file.metadata()?.is_file() {
+        file.set_permissions(Permissions::from_mode(0o600))?;
+    }
+    Ok(file)
+}
