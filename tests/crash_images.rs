@@ -185,3 +185,31 @@ fn a_migration_of_the_block_index_survives_a_power_cut() {
 fn every_kept_backup_survives_a_power_cut() {
     search("backup", 50, images::backup::search);
 }
+
+/// Fails every call when many images are wanted, and otherwise one in `sample`.
+fn fail_calls(workload: fn(usize), sample: usize) {
+    match wanted() {
+        0 => {}
+        wanted => workload(if wanted > THOROUGH { 1 } else { sample }),
+    }
+}
+
+#[test]
+fn an_archive_that_cannot_be_read_stays_until_it_is_replaced() {
+    images::backup_calls::unreadable_archives();
+}
+
+#[test]
+fn a_failed_call_costs_no_backup() {
+    fail_calls(images::backup_calls::back_up, 53);
+}
+
+#[test]
+fn a_failed_call_makes_no_damaged_backup_pass_its_check() {
+    fail_calls(images::backup_calls::verify, 23);
+}
+
+#[test]
+fn a_restore_reports_a_failed_call_or_brings_everything_back() {
+    fail_calls(images::backup_calls::restore, 47);
+}

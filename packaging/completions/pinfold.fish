@@ -1533,7 +1533,7 @@ complete -c pinfold -n "__pinfold_at 'backup'" -l no-secrets -d 'leave out users
 complete -c pinfold -n "__pinfold_at 'backup'" -l scrub -x -d 'with --content, verify this share of the archives, a different part each time, and mend them'
 complete -c pinfold -n "__pinfold_at 'backup'" -l secrets -d 'insist on them; standard output gets them only with this flag'
 complete -c pinfold -n "__pinfold_at 'backup'" -l take-over -d 'let new backups replace those of other clusters that FOLDER has now'
-complete -c pinfold -n "__pinfold_at 'backup'" -l verify -d 'check the backup in FOLDER, or on standard input; the next one mends what is damaged'
+complete -c pinfold -n "__pinfold_at 'backup'" -l verify -d 'check all backups in FOLDER, one list there, or standard input; the next one mends what is damaged'
 complete -c pinfold -n "__pinfold_at 'backup'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'backup'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'backup'" -l https -s s -d 'use HTTPS'

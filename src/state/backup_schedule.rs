@@ -1,6 +1,6 @@
 //! The cluster's daily backup, and how its last runs ended. See decision 55.
 
-use super::codec::FORMAT_15;
+use super::codec::{FORMAT_15, FORMAT_17};
 use super::family::{CommandFamily, EncodedCommand};
 use super::transaction::{ApplyResult, Transaction};
 use super::{version, Event, Outcome};
@@ -10,6 +10,9 @@ use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 
 const KEY: &[u8] = b"backup_schedule";
+const FINDINGS_KEY: &[u8] = b"backup_findings";
+/// More than a schedule keeps.
+pub const MAX_FLAGGED: usize = 400;
 const MINUTES_PER_DAY: u16 = 24 * 60;
 pub const MAX_KEPT: u16 = 365;
 /// Longest folder, name or reason, in bytes.
@@ -59,6 +62,37 @@ pub struct ScheduleRecord {
     pub failure: Option<FailedBackup>,
 }
 
+/// What the scheduled folder held after the last run, good or failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupFindings {
+    /// Newest first.
+    pub flagged: Vec<FlaggedBackup>,
+    /// The newest backup that was saved complete is among the damaged ones.
+    pub last_good_damaged: bool,
+    /// Pins of that backup whose content the cluster never had.
+    pub never_fetched: u64,
+    /// Backups of other or unknown clusters, which are not rotated.
+    pub others: u64,
+}
+
+/// A kept backup that needs its owner's attention.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FlaggedBackup {
+    pub number: u64,
+    pub taken: Option<Timestamp>,
+    pub damaged: bool,
+    /// No space is freed while it is kept.
+    pub blocks_pruning: bool,
+}
+
+impl BackupFindings {
+    pub fn read(store: &dyn StateStore) -> Result<BackupFindings> {
+        let Some(row) = store.get(Table::Meta, FINDINGS_KEY)? else { return Ok(BackupFindings::default()) };
+        record::decode(FORMAT_17, &row)
+            .map_err(|fault| fault.into_error("the state of the backups", Kind::Corrupt))
+    }
+}
+
 /// Serialized as is, so new variants must go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScheduleChange {
@@ -72,6 +106,11 @@ pub enum ScheduleChange {
     Ran {
         marker: u64,
         outcome: Result<GoodBackup, FailedBackup>,
+    },
+    /// Ignored if the schedule's marker has changed since.
+    Found {
+        marker: u64,
+        findings: BackupFindings,
     },
 }
 
@@ -110,6 +149,28 @@ impl BackupSchedule {
 }
 
 impl ScheduleChange {
+    fn format(&self) -> u8 {
+        if matches!(self, ScheduleChange::Found { .. }) {
+            FORMAT_17
+        } else {
+            FORMAT_15
+        }
+    }
+
+    /// The findings after this change, if it replaces them. They end with their disk.
+    fn findings(&self, present_marker: Option<u64>) -> Option<BackupFindings> {
+        match self {
+            ScheduleChange::Found { marker, findings } => {
+                (present_marker == Some(*marker)).then(|| findings.clone())
+            }
+            ScheduleChange::Set { marker, is_new_disk, .. } => {
+                (*is_new_disk || present_marker != Some(*marker)).then(BackupFindings::default)
+            }
+            ScheduleChange::Clear => Some(BackupFindings::default()),
+            ScheduleChange::Ran { .. } => None,
+        }
+    }
+
     fn applied_to(self, present: Option<ScheduleRecord>) -> Option<ScheduleRecord> {
         match self {
             ScheduleChange::Set { marker, schedule, is_new_disk } => {
@@ -122,6 +183,7 @@ impl ScheduleChange {
                 })
             }
             ScheduleChange::Clear => None,
+            ScheduleChange::Found { .. } => present,
             ScheduleChange::Ran { marker, outcome } => present.map(|present| match outcome {
                 _ if present.marker != marker => present,
                 Ok(good) => ScheduleRecord { last_good: Some(good), failure: None, ..present },
@@ -133,30 +195,40 @@ impl ScheduleChange {
 
 impl CommandFamily for ScheduleChange {
     type Model = ();
-    const FORMAT: u8 = FORMAT_15;
+    const FORMAT: u8 = FORMAT_17;
 
     fn encode(&self) -> Vec<u8> {
-        record::encode(FORMAT_15, self)
+        record::encode(self.format(), self)
     }
 
     fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
-        (encoded.form.0 == FORMAT_15).then(|| encoded.whole()).transpose()
+        matches!(encoded.form, (FORMAT_15, 0..=2) | (FORMAT_17, 3)).then(|| encoded.whole()).transpose()
     }
 
     fn check(&self) -> Result<()> {
         match self {
             ScheduleChange::Set { schedule, .. } => schedule.check(),
             ScheduleChange::Ran { outcome: Err(failure), .. } => check_text(&failure.reason),
-            ScheduleChange::Ran { .. } | ScheduleChange::Clear => Ok(()),
+            ScheduleChange::Found { findings, .. } if findings.flagged.len() > MAX_FLAGGED => {
+                Err(Error::invalid(format!("a report names over {MAX_FLAGGED} backups")))
+            }
+            ScheduleChange::Ran { .. } | ScheduleChange::Found { .. } | ScheduleChange::Clear => Ok(()),
         }
     }
 
     fn needs(&self) -> u16 {
-        version::BACKUP_SCHEDULE
+        match self {
+            ScheduleChange::Found { .. } => version::BACKUP_FINDINGS,
+            _ => version::BACKUP_SCHEDULE,
+        }
     }
 
     fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let present = txn.get(Table::Meta, KEY)?.as_deref().map(decode).transpose()?;
+        if let Some(findings) = self.findings(present.as_ref().map(|present| present.marker)) {
+            let row = (findings != BackupFindings::default()).then(|| record::encode(FORMAT_17, &findings));
+            txn.replace(FINDINGS_KEY.to_vec(), row)?;
+        }
         let row = self.applied_to(present).map(|new| record::encode(FORMAT_15, &new));
         txn.put(Table::Meta, KEY.to_vec(), row)?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
@@ -217,11 +289,29 @@ mod tests {
         }
     }
 
+    fn found(marker: u64) -> ScheduleChange {
+        let flagged =
+            vec![FlaggedBackup { number: 9, taken: Some(TIME), damaged: true, blocks_pruning: false }];
+        ScheduleChange::Found {
+            marker,
+            findings: BackupFindings { flagged, last_good_damaged: true, never_fetched: 4, others: 5 },
+        }
+    }
+
+    #[test]
+    fn findings_end_with_their_disk() {
+        let changes =
+            [found(7), found(8), good(7), set(7, false), set(7, true), set(8, false), ScheduleChange::Clear];
+        let flagged = changes.map(|change| change.findings(Some(7)).map(|findings| findings.flagged.len()));
+        assert_eq!(flagged, [Some(1), None, None, None, Some(0), Some(0), Some(0)]);
+    }
+
     #[test]
     fn its_bytes_never_change() {
         for (change, bytes) in [
             (set(7, true), &[15, 0, 7, 1, b'p', 1, b'n', 1, b'/', 3, 4, 2, 0, 1][..]),
             (ScheduleChange::Clear, &[15, 1]),
+            (found(7), &[17, 3, 7, 1, 9, 1, 2, 0, 1, 0, 1, 4, 5]),
             (good(7), &[15, 2, 7, 0, 2, 0, 2, 0, 3, 4, 5, 6]),
             (failed(7), &[15, 2, 7, 1, 2, 0, 1, b'r', 1]),
         ] {

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 17;
+pub const SPOKEN: u16 = 18;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -78,10 +78,12 @@ pub const BACKUP_SCHEDULE: u16 = 16;
 pub const FORMATION: u16 = 17;
 /// From this version on folders and symbolic links in Removed know who has removed them, as files do.
 pub const REMOVED_BY: u16 = 17;
+/// From this version on the cluster knows which of the scheduled backups are damaged.
+pub const BACKUP_FINDINGS: u16 = 18;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 17] = [
+const RELEASES: [((u64, u64), u16); 18] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -99,6 +101,7 @@ const RELEASES: [((u64, u64), u16); 17] = [
     ((0, 18), MEASURED_HEIGHTS),
     ((0, 21), BACKUP_SCHEDULE),
     ((0, 22), FORMATION),
+    ((0, 23), BACKUP_FINDINGS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -240,8 +243,9 @@ mod tests {
             ("0.20.9", 15),
             ("0.21.0", 16),
             ("0.22.0", 17),
-            ("0.99.0+git", 17),
-            ("7.0.0", 17),
+            ("0.23.0", 18),
+            ("0.99.0+git", 18),
+            ("7.0.0", 18),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -14,7 +14,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_ipfs::stall;
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::Member;
+use pinfold_state::{Member, Pin};
 use serde::{Deserialize, Serialize};
 
 /// Separates an error from its note.
@@ -134,6 +134,22 @@ impl Inner {
 }
 
 impl Tracker {
+    /// As [`Tracker::fetch_histories`], but without waiting for a first attempt to fail: a pin that is
+    /// allocated to this peer gets the history that such a failure would give it. Blocking.
+    pub fn fetch_histories_so_far(&self, keys: &[Vec<u8>]) -> Result<Vec<FetchHistory>> {
+        let inner = &self.inner;
+        inner.continuity.follow_members(&*inner.store);
+        let since = inner.continuity.0.lock().since;
+        let mut histories = self.fetch_histories(keys)?;
+        for (history, key) in histories.iter_mut().zip(keys) {
+            let is_followed = |pin: Pin| pin.timestamp.secs >= since && pin.is_allocated_to(&inner.me);
+            if *history == FetchHistory::Untried && inner.pin(key)?.is_some_and(is_followed) {
+                *history = FetchHistory::NeverHad { obstacle: FetchObstacle::NoProvider, nobody_left: true };
+            }
+        }
+        Ok(histories)
+    }
+
     /// Uses only the records, without asking the node. Blocking.
     pub fn fetch_histories(&self, keys: &[Vec<u8>]) -> Result<Vec<FetchHistory>> {
         let inner = &self.inner;

@@ -11,10 +11,15 @@
  *                         is an order to this recorder, whose answer is what the write returns:
  *                           !fail N E M   the N-th change from now on fails with the error number E; M: 0 this one
  *                                         only, 1 all from there on, 2 writes half of it and fails from then on
+ *                           !call N E M   the same, but every call counts: open, stat, read, listing and lock too.
+ *                                         Two more modes count only reads. M: 3 this one returns wrong bytes, 4 all
+ *                                         reads of this one's file fail from there on
  *                           !kill N       the process ends before the N-th change
  *                           !ok-keep      no failures any more, but the counts go on
  *                           !ok           no failures any more; answers how many changes there were (plus one, and a
  *                                         million for each that was made to fail)
+ *   PINFOLD_RECORD_CALLS  must be set for !call, because watching reads is slow. Its value is the first order. A
+ *                         failure leaves a mark with the number of its system call and the file
  *
  * lock.mdb is left out: it is memory that processes share, and means nothing to the next one.
  */
@@ -76,7 +81,10 @@ static int trace = -1;
 static int taken;
 /* What the lock protects. */
 static char first[PATH_MAX * 2], second[PATH_MAX * 2];
-static long changes, fail_at, fail_with, fail_mode, kill_at, failed;
+static long changes, fail_at, fail_with, fail_mode, kill_at, failed, all_calls;
+static char failing_file[PATH_MAX * 2];
+static long current_call;
+enum { ONCE, FOR_GOOD, HALF, MISREAD, ONE_FILE };
 
 static void lock(void) {
     while (__atomic_exchange_n(&taken, 1, __ATOMIC_ACQUIRE)) CALL(SYS_sched_yield, 0, 0, 0, 0, 0);
@@ -155,14 +163,33 @@ static uint64_t inode_at(const char *path) {
     return CALL(SYS_newfstatat, AT_FDCWD, path, &s, AT_SYMLINK_NOFOLLOW, 0) < 0 ? 0 : s.st_ino;
 }
 
+static void count_failure(void) {
+    if (failed++ || !all_calls) return;
+    char call[] = {'0' + current_call / 100 % 10, '0' + current_call / 10 % 10, '0' + current_call % 10, ' '};
+    note(MARK, 0, 0, 0, 0, 0, sizeof call + strlen(first));
+    put(call, sizeof call);
+    put(first, strlen(first));
+}
+
 /* Whether this change is to fail; counts it. 2: by half. */
 static int fails(void) {
+    if (fail_mode >= MISREAD) return 0;
     changes++;
     if (kill_at && changes >= kill_at) CALL(SYS_exit_group, 0, 0, 0, 0, 0);
     if (!fail_at || changes < fail_at) return 0;
-    if (changes > fail_at && fail_mode == 0) return 0;
-    failed++;
-    return changes == fail_at && fail_mode == 2 ? 2 : 1;
+    if (changes > fail_at && fail_mode == ONCE) return 0;
+    count_failure();
+    return changes == fail_at && fail_mode == HALF ? 2 : 1;
+}
+
+/* The same for a read of the file `first`. */
+static int read_fails(void) {
+    if (fail_mode < MISREAD) return fails();
+    if (!fail_at || ++changes < fail_at) return 0;
+    if (changes == fail_at) strcpy(failing_file, first);
+    else if (fail_mode == MISREAD || strcmp(failing_file, first)) return 0;
+    count_failure();
+    return 1;
 }
 
 static long number(const char **at) {
@@ -182,8 +209,9 @@ static long order(const char *bytes, size_t n) {
         fail_at = 0;
         return answer;
     }
-    changes = failed = fail_at = kill_at = 0;
-    if (!strncmp(text, "!fail", 5)) {
+    changes = failed = fail_at = fail_mode = kill_at = 0;
+    all_calls = !strncmp(text, "!call", 5);
+    if (all_calls || !strncmp(text, "!fail", 5)) {
         fail_at = number(&at);
         fail_with = number(&at);
         fail_mode = number(&at);
@@ -191,6 +219,30 @@ static long order(const char *bytes, size_t n) {
         kill_at = number(&at);
     }
     return answer;
+}
+
+/* A call that may wait (a pipe, a socket, a lock) is not made under the lock. */
+static long unlocked(long nr, long *a) {
+    unlock();
+    long result = recorder_call(nr, a[0], a[1], a[2], a[3], a[4], a[5]);
+    lock();
+    return result;
+}
+
+static long do_read(long nr, long *a) {
+    path_of_fd(a[0], first);
+    if (!all_calls || !ours(first) || !read_fails()) return unlocked(nr, a);
+    if (fail_mode != MISREAD) return -fail_with;
+    long result = unlocked(nr, a);
+    if (result > 0) ((char *)a[1])[result / 2] ^= 0x10;
+    return result;
+}
+
+/* A call that changes nothing, on a path or, without one, on a descriptor. */
+static long do_query(long nr, long *a, int fd, const char *path) {
+    if (path && path[0]) resolve(fd, path, first);
+    else path_of_fd(fd, first);
+    return all_calls && ours(first) && fails() ? -fail_with : unlocked(nr, a);
 }
 
 /* A write of any kind; `at` < 0: where the file stands. */
@@ -204,13 +256,7 @@ static long do_write(long nr, long *a, const struct iovec *parts, int count, int
         put(text, parts[0].iov_len);
         return parts[0].iov_len;
     }
-    if (!ours(first)) {
-        /* It may wait (a pipe, a socket): not under the lock. */
-        unlock();
-        long result = recorder_call(nr, a[0], a[1], a[2], a[3], a[4], a[5]);
-        lock();
-        return result;
-    }
+    if (!ours(first)) return unlocked(nr, a);
     long flags = CALL(SYS_fcntl, fd, F_GETFL, 0, 0, 0);
     if (at < 0) at = flags & O_APPEND ? (int64_t)size_of(fd) : CALL(SYS_lseek, fd, 0, SEEK_CUR, 0, 0);
     long result;
@@ -240,13 +286,14 @@ static long do_write(long nr, long *a, const struct iovec *parts, int count, int
 }
 
 static long do_open(long nr, long *a, int dir, const char *path, long flags) {
+    if (all_calls && resolve(dir, path, first) && fails()) return -fail_with;
     if (!resolve(dir, path, first) || !(flags & (O_CREAT | O_TRUNC | O_WRONLY | O_RDWR)))
         return recorder_call(nr, a[0], a[1], a[2], a[3], a[4], a[5]);
     /* As on FAT. The caller then creates a file and removes its name, which the images can show. */
     if ((flags & O_TMPFILE) == O_TMPFILE) return -EOPNOTSUPP;
     uint64_t before = inode_at(first);
     int created = (flags & O_CREAT) && !before;
-    if ((created || (flags & O_TRUNC)) && fails()) return -fail_with;
+    if (!all_calls && (created || (flags & O_TRUNC)) && fails()) return -fail_with;
     long fd = recorder_call(nr, a[0], a[1], a[2], a[3], a[4], a[5]);
     if (fd < 0) return fd;
     if (created) note(OPEN, CREATED, inode_of(fd), 0, first, 0, 0);
@@ -335,7 +382,13 @@ static long odd(long nr, long *a, int fd, const char *what) {
 static long dispatch(long nr, long *a) {
     const char *p0 = (const char *)a[0], *p1 = (const char *)a[1], *p3 = (const char *)a[3];
     struct iovec one = {(void *)a[1], (size_t)a[2]};
+    current_call = nr;
     switch (nr) {
+    case SYS_read: case SYS_pread64: return do_read(nr, a);
+    case SYS_fstat: case SYS_fstatfs: case SYS_getdents64: case SYS_flock: return do_query(nr, a, a[0], 0);
+    case SYS_newfstatat: case SYS_statx: case SYS_faccessat: return do_query(nr, a, a[0], p1);
+    case SYS_statfs: return do_query(nr, a, AT_FDCWD, p0);
+    case SYS_fcntl: return a[1] == F_SETLK || a[1] == F_OFD_SETLK ? do_query(nr, a, a[0], 0) : unlocked(nr, a);
     case SYS_write: return do_write(nr, a, &one, 1, -1);
     case SYS_pwrite64: return do_write(nr, a, &one, 1, a[3]);
     case SYS_writev: return do_write(nr, a, (const struct iovec *)p1, a[2], -1);
@@ -393,6 +446,7 @@ static void on_call(int signal, siginfo_t *info, void *context) {
 #define FIELD(name) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, name))
 #define LOW(n) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args) + 8 * (n))
 #define TRAP(nr) BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, nr, 0, 1), BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRAP)
+#define TRAP_QUERY(nr) BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, nr, 0, 1), BPF_STMT(BPF_RET | BPF_K, on_query)
 
 __attribute__((constructor)) static void start(void) {
     const char *folder = getenv("PINFOLD_RECORD_ROOT"), *file = getenv("PINFOLD_RECORD_TRACE");
@@ -407,6 +461,9 @@ __attribute__((constructor)) static void start(void) {
     action.sa_sigaction = on_call;
     action.sa_flags = SA_SIGINFO | SA_NODEFER | SA_RESTART;
     sigaction(SIGSYS, &action, 0);
+    const char *calls = getenv("PINFOLD_RECORD_CALLS");
+    if (calls) order(calls, strlen(calls));
+    uint32_t on_query = calls ? SECCOMP_RET_TRAP : SECCOMP_RET_ALLOW;
     uintptr_t here = (uintptr_t)recorder_called;
     struct sock_filter filter[] = {
         FIELD(instruction_pointer),
@@ -415,6 +472,9 @@ __attribute__((constructor)) static void start(void) {
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, (uint32_t)((uint64_t)here >> 32), 0, 1),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
         FIELD(nr),
+        TRAP_QUERY(SYS_read), TRAP_QUERY(SYS_pread64), TRAP_QUERY(SYS_fstat), TRAP_QUERY(SYS_fstatfs),
+        TRAP_QUERY(SYS_getdents64), TRAP_QUERY(SYS_flock), TRAP_QUERY(SYS_newfstatat), TRAP_QUERY(SYS_statx),
+        TRAP_QUERY(SYS_faccessat), TRAP_QUERY(SYS_statfs), TRAP_QUERY(SYS_fcntl),
         TRAP(SYS_write), TRAP(SYS_pwrite64), TRAP(SYS_writev), TRAP(SYS_pwritev), TRAP(SYS_openat),
         TRAP(SYS_ftruncate), TRAP(SYS_fsync), TRAP(SYS_fdatasync), TRAP(SYS_renameat2), TRAP(SYS_unlinkat),
         TRAP(SYS_mkdirat), TRAP(SYS_linkat), TRAP(SYS_symlinkat), TRAP(SYS_truncate), TRAP(SYS_pwritev2),

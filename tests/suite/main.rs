@@ -147,6 +147,8 @@ mod pins {
     mod backup;
     mod backup_folder;
     mod backup_rotation;
+    mod backup_search;
+    mod backup_status;
     mod bulk_import;
     mod events;
     mod fresh_writes;

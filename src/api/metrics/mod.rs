@@ -25,7 +25,7 @@ use pinfold_cluster::{Principal, TreeTotals};
 use pinfold_config::{HttpListener, MetricsSection};
 use pinfold_ipfs::embedded::bitswap;
 use pinfold_ipfs::{Ipfs, RepoStat};
-use pinfold_state::backup_schedule::ScheduleRecord;
+use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
 use pinfold_state::tree::Viewer;
 use pinfold_tracker::{StatusFilter, TrackerStatus};
 use std::fmt::Write as _;
@@ -46,6 +46,7 @@ struct Scrape {
     pins: u64,
     tree: Option<TreeTotals>,
     backup: Option<ScheduleRecord>,
+    backup_findings: Option<BackupFindings>,
     queued: usize,
     pinning: usize,
     free: Option<u64>,
@@ -124,6 +125,7 @@ impl MetricsApi {
             pins: self.cluster.local().count(),
             tree: self.cluster.local().tree_totals().ok(),
             backup: self.cluster.backup_jobs().record().ok().flatten(),
+            backup_findings: self.cluster.backup_jobs().findings().ok(),
             queued,
             pinning,
             free: self.cluster.metrics().free_space(),

@@ -173,6 +173,14 @@ gauge("pinfold_backup_failed", "1 if the last scheduled backup failed. Only with
 gauge("pinfold_backup_free_bytes", "Free space on the backup disk after the last good backup.", |r| number(r.backup.as_ref()?.last_good.as_ref()?.free_bytes)),
 gauge("pinfold_backup_damaged_archives", "Damaged archives that the last good backup found.", |r| number(r.backup.as_ref()?.last_good.as_ref()?.damaged)),
     gauge(
+        "pinfold_backup_damaged_backups",
+        "Kept backups that the last scheduled run found damaged. Only with a schedule.",
+        |r| {
+            let findings = r.backup.as_ref().and(r.backup_findings.as_ref())?;
+            number(findings.flagged.iter().filter(|backup| backup.damaged).count() as u64)
+        },
+    ),
+    gauge(
         "pinfold_scrub_finished_seconds",
         "When this board last finished a scrub, in seconds since 1970; 0 if it never has.",
         |r| number(scrub(r)?.finished.map_or(0, |finished| finished.secs.unsigned_abs())),

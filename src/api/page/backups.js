@@ -1,6 +1,6 @@
 // The backup schedule and the running jobs, for admins.
 
-import { ask, at, button, bytes, make, moment, renewLines } from "./common.js";
+import { ask, at, button, bytes, make, moment, number, renewLines } from "./common.js";
 import { agreed, attempt } from "./controls.js";
 import { named } from "./names.js";
 import { here } from "./places.js";
@@ -10,7 +10,9 @@ import { UNENCRYPTED, changeSchedule, localTime } from "./schedule.js";
 
 /** @typedef {import("./restore.js").Job} Job */
 /** @typedef {{ started: string, new_bytes: number, free_bytes: number }} GoodBackup */
-/** @typedef {import("./schedule.js").Schedule & { last_good: GoodBackup | null, failure: { finished: string, reason: string } | null }} Status */
+/** @typedef {{ number: number, taken: string | null, damaged: boolean }} FlaggedBackup */
+/** @typedef {{ flagged: FlaggedBackup[], last_good_damaged: boolean, never_fetched: number, others: number }} Findings */
+/** @typedef {import("./schedule.js").Schedule & { findings: Findings, last_good: GoodBackup | null, failure: { finished: string, reason: string } | null }} Status */
 /** @typedef {{ key: string, text: string, detail?: string, job?: Job, actions: [string, () => Promise<unknown>][] }} Line */
 
 const POLL = 1_000;
@@ -27,6 +29,19 @@ async function turnOff() {
 }
 
 /**
+ * @param {Findings} findings
+ * @returns {Line[]}
+ */
+function findingLines({ flagged, never_fetched: unfetched, others }) {
+  const damaged = flagged.filter((backup) => backup.damaged).map((backup) => (backup.taken ? moment(backup.taken) : `Number ${backup.number}`));
+  return [
+    { key: "damaged", count: damaged.length, title: "Damaged backups", detail: `${damaged.join("; ")}. These cannot be restored in full.` },
+    { key: "unfetched", count: unfetched, title: "Pins saved without their content", detail: "No board has ever fetched that content." },
+    { key: "others", count: others, title: "Backups of another cluster", detail: "New backups do not replace them." },
+  ].filter(({ count }) => count).map(({ key, count, title, detail }) => ({ key, text: `${title}: ${number(count)}`, detail, actions: [] }));
+}
+
+/**
  * @param {Status | null} status
  * @returns {Line[]}
  */
@@ -34,10 +49,11 @@ function scheduleLines(status) {
   if (!status) {
     return [{ key: "none", text: "No backups are scheduled.", detail: "A daily backup on a USB disk brings your files back if every board is lost.", actions: [["Set up backups", changeSchedule]] }];
   }
-  const { peername, folder, minute, keep, last_good: good, failure } = status;
+  const { peername, folder, minute, keep, last_good: good, failure, findings } = status;
   const sizes = good ? `${bytes(good.new_bytes)} new, ${bytes(good.free_bytes)} free on the disk.` : "";
   return [
-    { key: "last", text: `Last good backup: ${good ? moment(good.started) : "none yet"}`, detail: failure ? `The backup of ${moment(failure.finished)} failed: ${failure.reason}` : sizes, actions: [["Back up now", backUpNow]] },
+    { key: "last", text: `Last good backup: ${good ? moment(good.started) : "none yet"}${good && findings.last_good_damaged ? " (damaged since)" : ""}`, detail: failure ? `The backup of ${moment(failure.finished)} failed: ${failure.reason}` : sizes, actions: [["Back up now", backUpNow]] },
+    ...findingLines(findings),
     { key: "schedule", text: `Every day at ${localTime(minute)}, ${peername} backs up to ${folder} and keeps the last ${keep}.`, detail: UNENCRYPTED, actions: [["Change the schedule", changeSchedule], ["Turn off …", turnOff]] },
   ];
 }

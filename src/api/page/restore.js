@@ -120,7 +120,7 @@ export async function chooseBackup() {
   from.oninput = () => {
     const { backups } = source();
     which.control.replaceChildren(...backups.map(({ number: count, taken, complete }, value) => (
-      make("option", { value, textContent: taken ? `${moment(taken)}${complete ? "" : " (incomplete)"}` : `Number ${count}` }))));
+      make("option", { value, textContent: taken ? `${moment(taken)}${complete ? "" : " (incomplete or damaged)"}` : `Number ${count}` }))));
     which.control.value = Math.max(0, backups.findIndex(({ complete }) => complete));
     which.oninput();
   };

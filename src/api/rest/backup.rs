@@ -10,6 +10,7 @@ use crate::http::{streamed, Response};
 use crate::query::decode_cid;
 use crate::serving::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
 use crate::serving::car;
+use cid::Cid;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{ListEntry, PinListReader};
@@ -33,17 +34,19 @@ impl Rest {
 
     pub(super) async fn backup_blocks(&self, call: RestCall) -> Result<Response> {
         let files = self.files(&call);
-        let texts = serde_json::from_slice::<Vec<String>>(&call.body.collect(MAX_CIDS).await?).ok();
-        let texts = texts.filter(|texts| texts.len() <= MAX_BLOCKS).ok_or_else(|| {
-            Error::invalid(format!("the request body must be a JSON array of at most {MAX_BLOCKS} CIDs"))
-        })?;
-        let cids = texts.iter().map(|text| decode_cid(text)).collect::<Result<Vec<_>>>()?;
+        let cids = listed_cids(&call.body.collect(MAX_CIDS).await?)?;
         files.check_without_search(cids.clone()).await?;
         // Rights are checked on the canonical form, whatever spelling was sent.
         let texts = Vec::from_iter(cids.iter().map(ToString::to_string));
         let blocks = BlockReader::of(files.backup_reader(&texts).await?, FIRST_BLOCKS_TIMEOUT, &call.memory);
         let archive = Response::new(streamed(car::selection(blocks, cids).await?, None));
         while_readable(labelled(archive, CAR), files, texts)
+    }
+
+    pub(super) async fn backup_unfetched(&self, call: RestCall) -> Result<Response> {
+        let pins = listed_cids(&call.body.collect(MAX_CIDS).await?)?;
+        let unfetched = self.cluster.backups().never_fetched(&call.principal, pins).await?;
+        answer(&Vec::from_iter(unfetched.iter().map(Cid::to_string)))
     }
 
     pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {
@@ -98,6 +101,14 @@ impl Rest {
         })?;
         answer(&self.cluster.backups().restore_accounts(&saved, apply).await?)
     }
+}
+
+fn listed_cids(body: &[u8]) -> Result<Vec<Cid>> {
+    let texts = serde_json::from_slice::<Vec<String>>(body).ok();
+    let texts = texts.filter(|texts| texts.len() <= MAX_BLOCKS).ok_or_else(|| {
+        Error::invalid(format!("the request body must be a JSON array of at most {MAX_BLOCKS} CIDs"))
+    })?;
+    texts.iter().map(|text| decode_cid(text)).collect()
 }
 
 fn parsed<T: DeserializeOwned>(line: &[u8]) -> Result<T> {

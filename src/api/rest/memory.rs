@@ -17,7 +17,7 @@ pub(super) fn needed(method: &str, call: &RestCall) -> usize {
     match (method, call.word(0), call.word(1)) {
         ("GET", "ipfs" | "ipns", _) | ("GET", "pins" | "allocations" | "names", "") => DOWNLOAD,
         ("GET", "pins", "search") => DOWNLOAD,
-        ("GET", "manifest" | "backup", _) | ("POST", "backup", "blocks") => 2 * ARCHIVE,
+        ("GET", "manifest" | "backup", _) | ("POST", "backup", "blocks" | "unfetched") => 2 * ARCHIVE,
         _ if call.body.is_empty() => 0,
         ("POST", "public", "import") => SERVICE_IMPORT,
         ("POST", "add", _) => for_add(length, &call.query),

@@ -163,7 +163,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.backup(&call, false).await;
         GET "/backup/secrets" Socket Pinfold Holders "The same with users, tokens, keys and the addresses of links.",
             |api, call| api.backup(&call, true).await;
-        GET "/backups/schedule" Reader Pinfold Holders "The backup schedule with its `last_good` run, a `failure` since then, and the `running` one; `null` without a schedule.",
+        GET "/backups/schedule" Reader Pinfold Holders "The backup schedule with its `last_good` run, a `failure` since then, the `running` one, and `findings` about the kept backups; `null` without a schedule.",
             |api, _| answer(&api.cluster.backup_jobs().status().await?);
         PUT "/backups/schedule" Admin Pinfold Holders "Sets it; JSON with any of `peer`, `folder`, `minute` of the day (UTC) and `keep`. `take_over` accepts a folder with another cluster's backups, `same_disk` one on the board's own disk.",
             |api, call| api.set_backup_schedule(call).await;
@@ -185,6 +185,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.stop_backup_job(&call).await;
         POST "/backup/blocks" Reader Pinfold Holders "For `pinfold backup`: takes a JSON array of up to 512 CIDs, and returns a CAR archive of the blocks that a board has, in that order.",
             |api, call| api.backup_blocks(call).await;
+        POST "/backup/unfetched" Reader Pinfold Holders "For `pinfold backup`: takes a JSON array of up to 512 pinned CIDs, and returns those that no board has ever had in full.",
+            |api, call| api.backup_unfetched(call).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;
         POST "/restore/tree" Owner Pinfold Holders "For `pinfold restore`: merges files and folders into the tree, and lists what that changes.",
@@ -372,8 +374,9 @@ mod tests {
         for route in ROUTES.iter().filter(|route| route.who < RouteAccess::Member) {
             let is_own_login = ["/token", "/session", "/users/NAME"].contains(&route.path)
                 || route.who == RouteAccess::Linked;
-            // It only reads, but its CIDs would not fit into a URL.
-            let is_query = (route.method, route.path) == ("POST", "/backup/blocks");
+            // These only read, but their CIDs would not fit into a URL.
+            let is_query =
+                route.method == "POST" && ["/backup/blocks", "/backup/unfetched"].contains(&route.path);
             assert!(
                 is_own_login || is_query || ["GET", "OPTIONS", "PROPFIND"].contains(&route.method),
                 "{} {}",

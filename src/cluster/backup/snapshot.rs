@@ -7,6 +7,7 @@ use super::format::{
 use super::{links, BackupService};
 use crate::accounts::Vault;
 use crate::Principal;
+use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -62,6 +63,13 @@ impl BackupService {
             lines(&head, &tree, viewer)
         });
         Ok(in_pages(lines.await?).inspect(move |_| _ = &reader).boxed())
+    }
+
+    /// Those of these pins whose content the cluster has never had in full. No file has such a pin, so none of
+    /// them is private.
+    pub async fn never_fetched(&self, by: &Principal, pins: Vec<Cid>) -> Result<Vec<Cid>> {
+        by.check_unlimited()?;
+        Ok(self.pins.unfetched_check().so_far(pins).await)
     }
 
     fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<BackupHeader> {

@@ -36,7 +36,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Notify};
 use pinfold_net::rpc::Method;
-use pinfold_state::backup_schedule::ScheduleRecord;
+use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
 use pinfold_state::version;
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, OnceLock};
@@ -87,6 +87,10 @@ impl BackupJobService {
 
     pub fn record(&self) -> Result<Option<ScheduleRecord>> {
         ScheduleRecord::read(&*self.local.state)
+    }
+
+    pub fn findings(&self) -> Result<BackupFindings> {
+        BackupFindings::read(&*self.local.state)
     }
 
     fn runner(&self) -> Result<&Arc<dyn BackupRunner>> {

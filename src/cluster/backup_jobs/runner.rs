@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_state::backup_schedule::ScheduleRecord;
+use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::Viewer;
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,9 @@ pub trait BackupRunner: Send + Sync {
     fn take_over(&self, folder: &str, by: &str) -> Result<()>;
 
     fn check_marker(&self, folder: &str, marker: u64) -> Result<()>;
+
+    /// What the last check found in the marked folder, for a cluster that has had these ids.
+    fn findings(&self, folder: &str, marker: u64, own_ids: &[String]) -> Result<BackupFindings>;
 
     fn describe(&self, folder: &str, number: u64) -> Result<ListedBackup>;
 
@@ -95,7 +98,7 @@ pub struct BackupFolder {
 pub struct ListedBackup {
     pub number: u64,
     pub taken: Option<Timestamp>,
-    /// It has the content of all its pins.
+    /// It was saved with all content that the cluster ever had, and the last check found it intact.
     pub complete: bool,
     pub accounts: bool,
     /// The ids that its cluster has had.

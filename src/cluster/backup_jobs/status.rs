@@ -1,13 +1,20 @@
 //! The status of scheduled backups. Everything but the progress is replicated, so any board can report it.
 
 use super::{timing, BackupJobService, JobKind, JobProgress};
-use crate::{Problem, ProblemKind};
-use pinfold_base::advice::own;
+use crate::{names, Problem, ProblemKind};
+use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::text::counted;
-use pinfold_state::backup_schedule::{BackupSchedule, FailedBackup, GoodBackup, ScheduleRecord};
+use pinfold_state::backup_schedule::{
+    BackupFindings, BackupSchedule, FailedBackup, FlaggedBackup, GoodBackup, ScheduleRecord,
+};
+use pinfold_state::transfer::BackupRotation;
 use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// The maximum number of backups that a message names.
+const MAX_NAMED: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BackupStatus {
@@ -20,6 +27,8 @@ pub struct BackupStatus {
     pub next: Timestamp,
     pub overdue: bool,
     pub board_removed: bool,
+    #[serde(default)]
+    pub findings: BackupFindings,
 }
 
 impl BackupJobService {
@@ -35,6 +44,7 @@ impl BackupJobService {
         let running = job.filter(|job| job.kind == JobKind::Backup).and_then(|job| job.running);
         Ok(Some(BackupStatus {
             board_removed: board.is_none(),
+            findings: self.findings()?,
             ..BackupStatus::of(record, running, now.secs)
         }))
     }
@@ -45,19 +55,29 @@ impl BackupStatus {
         let next = Timestamp::from_secs(timing::next_run(&record, now));
         let overdue = timing::is_overdue(&record, running.is_some(), now);
         let ScheduleRecord { schedule, last_good, failure, .. } = record;
-        BackupStatus { schedule, last_good, failure, running, next, overdue, board_removed: false }
+        BackupStatus {
+            schedule,
+            last_good,
+            failure,
+            running,
+            next,
+            overdue,
+            board_removed: false,
+            findings: BackupFindings::default(),
+        }
     }
 
     /// A problem that stops the backups names no peer, so that it stays one alert when the schedule moves.
     pub fn problems(&self) -> Vec<Problem> {
         let BackupSchedule { peer, peername, .. } = &self.schedule;
-        let problem = |peer: &str, what, command| Problem {
+        let problem = |peer: &str, what, command: &str| Problem {
             concern: ProblemKind::Backup,
             peer: peer.to_owned(),
             what,
             command: own(command),
         };
         let last = match &self.last_good {
+            Some(_) if self.findings.last_good_damaged => "the last good one is damaged".to_owned(),
             Some(good) => format!("the last good one is from {} UTC", good.started.plain()),
             None => "there is no good one yet".to_owned(),
         };
@@ -75,15 +95,40 @@ impl BackupStatus {
             )),
             None => None,
         };
-        let damage = self.last_good.as_ref().filter(|good| good.damaged > 0).map(|good| {
-            let what = format!(
-                "the backup disk of {peername} had {}, so older backups may lack files: replace the disk if that happens again",
-                counted(good.damaged, "damaged archive")
-            );
-            problem(peer, what, "backup-schedule")
-        });
+        let damage = self.damage().map(|(what, command)| problem(peer, what, &command));
         stopped.map(|(what, command)| problem("", what, command)).into_iter().chain(damage).collect()
     }
+
+    /// What is wrong with the kept backups or their disk, and the command that helps.
+    fn damage(&self) -> Option<(String, String)> {
+        let (BackupSchedule { peername, folder, .. }, flagged) = (&self.schedule, &self.findings.flagged);
+        let Some(oldest) = flagged.last() else {
+            let archives =
+                counted(self.last_good.as_ref().filter(|good| good.damaged > 0)?.damaged, "damaged archive");
+            let what = format!(
+                "the backup disk of {peername} had {archives}, so older backups may lack files: replace the disk if that happens again"
+            );
+            return Some((what, "backup-schedule".to_owned()));
+        };
+        let (damaged, incomplete): (Vec<_>, Vec<_>) = flagged.iter().partition(|backup| backup.damaged);
+        let groups = [(damaged, "damaged backup"), (incomplete, "incomplete backup")];
+        let groups = groups.iter().filter(|(backups, _)| !backups.is_empty()).map(|(backups, noun)| {
+            let labels = Vec::from_iter(backups.iter().copied().take(MAX_NAMED).map(label));
+            format!("{} ({})", counted(backups.len(), noun), names(&labels, backups.len() as u64))
+        });
+        let groups = Vec::from_iter(groups).join(" and ");
+        let cost =
+            if flagged.iter().any(|backup| backup.blocks_pruning) { ", so no space is freed" } else { "" };
+        Some((
+            format!("the backup disk of {peername} has {groups}{cost}: check the disk, drop on {peername} what cannot be put back, and back up again"),
+            format!("backup --drop {} {}", BackupRotation::name_of(oldest.number), quoted(Path::new(folder))),
+        ))
+    }
+}
+
+fn label(backup: &FlaggedBackup) -> String {
+    let list = BackupRotation::name_of(backup.number);
+    backup.taken.map_or(list.clone(), |taken| format!("{list} of {} UTC", taken.plain()))
 }
 
 #[cfg(test)]

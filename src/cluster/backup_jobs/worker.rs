@@ -7,10 +7,12 @@ use async_trait::async_trait;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{next_event, Round, Worker};
-use pinfold_state::backup_schedule::{FailedBackup, GoodBackup, ScheduleChange, ScheduleRecord, MAX_TEXT};
+use pinfold_state::backup_schedule::{
+    BackupFindings, FailedBackup, GoodBackup, ScheduleChange, ScheduleRecord, MAX_TEXT,
+};
 use pinfold_state::codec::cut;
 use pinfold_state::tree::Viewer;
-use pinfold_state::Event;
+use pinfold_state::{version, Event};
 use smol::future::or;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -104,6 +106,18 @@ impl JobWorker {
         // If the disk has disappeared, report that as the cause of any other error.
         let disk = self.check_disk(&record).await;
         let (disk_missing, ran) = (disk.is_err(), disk.and(ran));
+        let findings = if disk_missing { Ok(None) } else { self.read_findings(&record).await.map(Some) };
+        let mut ran = ran.and_then(|totals| findings.clone().map(|_| totals));
+        if let Ok(Some(findings)) = findings {
+            if local.consensus.cluster_version() < version::BACKUP_FINDINGS {
+                // The only warning that an older board understands.
+                ran.iter_mut().for_each(|totals| {
+                    totals.damaged = totals.damaged.max((!findings.flagged.is_empty()).into())
+                });
+            } else if self.service.findings()? != findings {
+                self.commit(ScheduleChange::Found { marker: record.marker, findings }).await;
+            }
+        }
         let finished = local.agreed_time().await.trunc();
         let outcome = match &ran {
             &Ok(BackupTotals { new_bytes, verified_bytes, damaged, free_bytes }) => {
@@ -119,13 +133,22 @@ impl JobWorker {
                 })
             }
         };
-        // Retrying forever blocks nothing: no other job can run without a majority either.
-        let change = ScheduleChange::Ran { marker: record.marker, outcome };
+        self.commit(ScheduleChange::Ran { marker: record.marker, outcome }).await;
+        ran.map(drop)
+    }
+
+    async fn read_findings(&self, record: &ScheduleRecord) -> Result<BackupFindings> {
+        let (folder, marker, own_ids) =
+            (record.schedule.folder.clone(), record.marker, self.service.local.cluster_ids()?);
+        self.service.on_disk(move |runner| runner.findings(&folder, marker, &own_ids)).await
+    }
+
+    /// Retrying forever blocks nothing: no other job can run without a majority either.
+    async fn commit(&self, change: ScheduleChange) {
         while let Err(error) = self.service.change(change.clone()).await {
             log::debug!(target: "cluster", "cannot record the backup yet: {error}");
             runtime::sleep(RETRY_DELAY).await;
         }
-        ran.map(drop)
     }
 
     async fn restore(&self, order: &RestoreOrder, reader: &Viewer, slot: &JobSlot) -> Result<RestoreSummary> {

@@ -13,6 +13,7 @@ use futures::future::try_join_all;
 use pinfold_base::runtime;
 use pinfold_base::types::{GlobalPinInfo, PinInfo};
 use pinfold_net::rpc::Method;
+use pinfold_state::Pin;
 use pinfold_tracker::{FetchHistory, FetchObstacle, TrackerStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -23,10 +24,19 @@ use std::time::Duration;
 /// The maximum number of pins per call: one page of a survey.
 const MAX_ASKED: usize = 1_000;
 
-const HISTORIES: Method<Vec<Vec<u8>>, Vec<FetchHistory>> =
-    Method::of_members("cluster.fetch_histories", Duration::from_secs(2));
+type HistoryMethod = Method<Vec<Vec<u8>>, Vec<FetchHistory>>;
+
+/// For backups, which can wait for a busy board but not for a first attempt to fail.
+const HISTORIES_SO_FAR: HistoryMethod =
+    Method::of_members("cluster.fetch_histories_so_far", Duration::from_secs(30));
+const HISTORIES: HistoryMethod = Method::of_members("cluster.fetch_histories", Duration::from_secs(2));
 
 pub(super) fn answers(calls: &Handlers<'_, PinService>) {
+    calls.one(&HISTORIES_SO_FAR, |service, _, mut keys| {
+        let tracker = service.local.tracker().clone();
+        keys.truncate(MAX_ASKED);
+        Box::pin(runtime::unblock(move || tracker.fetch_histories_so_far(&keys)))
+    });
     calls.one(&HISTORIES, |service, _, mut keys| {
         let tracker = service.local.tracker().clone();
         keys.truncate(MAX_ASKED);
@@ -109,13 +119,42 @@ fn proven_obstacle(histories: impl IntoIterator<Item = FetchHistory>) -> Option<
     found.filter(|_| is_proven)
 }
 
+/// The pin at this place of the boards' answers and its obstacle, if no board has ever had it. Blocking.
+fn proven(
+    local: &LocalPeer,
+    answers: &[Vec<FetchHistory>],
+    place: usize,
+    cid: &Cid,
+) -> Option<(Pin, FetchObstacle)> {
+    let obstacle = proven_obstacle(
+        answers.iter().map(|all| all.get(place).copied().unwrap_or(FetchHistory::MayHaveHad)),
+    )?;
+    // A file had a copy when it entered the tree.
+    let pin = local.find(cid).ok()?.filter(|_| local.tree().has_files(cid) == Ok(false))?;
+    Some((pin, obstacle))
+}
+
 impl UnfetchedCheck {
+    /// Those of these pins that no board has had so far, including those whose first attempt has not ended.
+    pub(crate) async fn so_far(&self, cids: Vec<Cid>) -> Vec<Cid> {
+        let Some(answers) = self.histories(&HISTORIES_SO_FAR, &cids).await else {
+            // A board before 0.23 lacks that call.
+            return self.among(cids).await.into_keys().collect();
+        };
+        let local = self.local.clone();
+        let judge = move |(place, cid): (usize, Cid)| {
+            // A store that does not work may well have an upload.
+            (proven(&local, &answers, place, &cid)?.1 != FetchObstacle::Other).then_some(cid)
+        };
+        runtime::unblock(move || cids.into_iter().enumerate().filter_map(judge).collect()).await
+    }
+
     /// Those of these pins that no board has ever had. One without a reason has begun to arrive.
     pub(crate) async fn among(&self, cids: Vec<Cid>) -> HashMap<Cid, Option<UnfetchedReason>> {
         if cids.is_empty() || self.has_failed.load(Relaxed) {
             return HashMap::new();
         }
-        let Some(answers) = self.histories(&cids).await else {
+        let Some(answers) = self.histories(&HISTORIES, &cids).await else {
             self.has_failed.store(true, Relaxed);
             return HashMap::new();
         };
@@ -123,11 +162,7 @@ impl UnfetchedCheck {
         let is_private = local.holder_ids().iter().all(|peer| self.network.public_board(peer).is_none());
         let shares_everything = self.network.shares_everything();
         let judge = move |(place, cid): (usize, Cid)| {
-            let histories =
-                answers.iter().map(|all| all.get(place).copied().unwrap_or(FetchHistory::MayHaveHad));
-            let obstacle = proven_obstacle(histories)?;
-            // A file had a copy when it entered the tree.
-            let pin = local.find(&cid).ok()?.filter(|_| local.tree().has_files(&cid) == Ok(false))?;
+            let (pin, obstacle) = proven(&local, &answers, place, &cid)?;
             let reason = match obstacle {
                 FetchObstacle::Other => return None,
                 FetchObstacle::Overcome => return Some((cid, None)),
@@ -146,14 +181,14 @@ impl UnfetchedCheck {
     }
 
     /// Asks every board, not just the holders, since failover takes a silent one out of the allocations.
-    async fn histories(&self, cids: &[Cid]) -> Option<Vec<Vec<FetchHistory>>> {
+    async fn histories(&self, method: &HistoryMethod, cids: &[Cid]) -> Option<Vec<Vec<FetchHistory>>> {
         let LocalPeer { consensus, rpc, .. } = &*self.local;
         let boards = Vec::from_iter(consensus.members().into_iter().filter(|member| !member.witness));
         if !boards.iter().all(|board| consensus.answers(board)) {
             return None;
         }
         let keys = Vec::from_iter(cids.iter().map(Cid::to_bytes));
-        try_join_all(boards.iter().map(|board| rpc.ask(board.peer_id, &HISTORIES, &keys))).await.ok()
+        try_join_all(boards.iter().map(|board| rpc.ask(board.peer_id, method, &keys))).await.ok()
     }
 
     /// Puts the reason in front of the holders' errors. It stays there while they try again.

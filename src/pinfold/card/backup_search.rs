@@ -4,16 +4,18 @@
 use crate::card::devices::Device;
 use crate::card::paths::CardPaths;
 use crate::card::programs;
+use crate::cli::backup::inventory::open_regular;
 use crate::cli::backup::manifest::{
     read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest,
 };
+use crate::cli::backup::marks::BackupMark;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::types::Role;
 use pinfold_cluster::backup::SavedSecrets;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -155,21 +157,17 @@ impl Search {
     }
 }
 
-/// Opens only regular files: opening a FIFO would block for ever.
-fn open(path: &Path) -> Option<File> {
-    path.symlink_metadata().ok()?.is_file().then(|| File::open(path).ok())?
-}
-
 /// Whether a file is the output of `backup -`. A tar file begins with the name of its first member.
 fn is_stream(path: &Path) -> bool {
     let first = BackupPart::Manifest.name(1);
     let mut start = vec![0; first.len()];
-    open(path).is_some_and(|mut file| file.read_exact(&mut start).is_ok() && start == first.as_bytes())
+    open_regular(path)
+        .is_some_and(|mut file| file.read_exact(&mut start).is_ok() && start == first.as_bytes())
 }
 
 fn describe(folder: &Path, number: u64, size: Option<u64>) -> Option<FoundBackup> {
     let path = |part: BackupPart| folder.join(part.name(number));
-    let manifest = open(&path(BackupPart::Manifest)).and_then(|file| Manifest::read(&file).ok());
+    let manifest = open_regular(&path(BackupPart::Manifest)).and_then(|file| Manifest::read(&file).ok());
     let manifest = manifest.as_ref();
     let secrets = manifest.and_then(|manifest| intact_secrets(&path(BackupPart::Secrets), manifest));
     let roster = secrets.unwrap_or_default().roster;
@@ -181,9 +179,7 @@ fn describe(folder: &Path, number: u64, size: Option<u64>) -> Option<FoundBackup
             pins: manifest.map(|manifest| manifest.pins),
             users: roster.users.len(),
             has_admin: roster.users.keys().any(|user| roster.role(user) == Some(Role::Admin)),
-            whole: manifest.is_some_and(|manifest| {
-                manifest.content == ContentCoverage::Saved && manifest.unavailable == 0
-            }),
+            whole: manifest.is_some_and(Manifest::is_complete) && !BackupMark::Damaged.is_on(folder, number),
             size: size.unwrap_or_default(),
         },
     })
@@ -191,7 +187,7 @@ fn describe(folder: &Path, number: u64, size: Option<u64>) -> Option<FoundBackup
 
 /// `restore` leaves out secrets that are damaged.
 fn intact_secrets(path: &Path, manifest: &Manifest) -> Option<SavedSecrets> {
-    let file = open(path)?;
+    let file = open_regular(path)?;
     let secrets = read_json(&file).ok()?;
     (sha256(&file).ok()? == *manifest.sha256.get(&BackupPart::Secrets)?).then_some(secrets)
 }

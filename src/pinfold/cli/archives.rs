@@ -22,6 +22,7 @@
 //! | `store` | its archives and their index |
 //! | `survey` | which pins they hold whole |
 //! | `fetch`, `download` | getting what they lack from the peer |
+//! | `lacking` | the pins that the peer could not supply |
 //! | `prune` | freeing what no list needs |
 //! | `pin_files` | the roots for Kubo |
 //! | `stream` | standard output as the target |
@@ -31,8 +32,9 @@
 mod download;
 mod fetch;
 mod folder;
+mod lacking;
 pub(super) mod lock;
-mod ownership;
+pub(super) mod ownership;
 pub(super) mod pin_files;
 mod prune;
 pub(super) mod store;
@@ -45,16 +47,14 @@ pub(super) use fetch::BlockSource;
 pub(super) use folder::FolderContent;
 pub(super) use stream::{into_stream, TarTarget};
 
+use super::backup::cid_set::CidSet;
 use super::backup::damage::AffectedFile;
-use super::backup::list::ListedContent;
 use super::humanize;
-use super::text::plain;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Result};
 use serde::Serialize;
 use std::fmt;
 use std::fs;
-use std::io::{self, Write as _};
 use std::path::Path;
 
 /// Where the archives are, beside the lists.
@@ -124,28 +124,22 @@ pub(super) struct CopySummary {
     new: u64,
     /// The size of what was copied, as an archive for each new pin.
     bytes: u64,
-    /// Pins whose content is partly or entirely missing from the backup.
+    /// Pins whose content is partly or entirely missing from the backup, although the cluster may have had it.
     pub(super) unavailable: u64,
+    #[serde(serialize_with = "as_count")]
+    pub(super) never_fetched: CidSet,
     affected_files: Vec<AffectedFile>,
     /// Bytes of older archives that were verified.
     scrubbed: u64,
-    /// Archives that were found damaged.
+    /// Archives that were found damaged or missing.
     damaged: u64,
 }
 
-impl CopySummary {
-    /// Counts a pin that lacks `missing` blocks, and names it on standard error.
-    fn add_unavailable(
-        &mut self,
-        pin: &ListedContent,
-        missing: usize,
-        refusal: Option<String>,
-    ) -> io::Result<()> {
-        self.unavailable += 1;
-        let why = refusal.unwrap_or_else(|| format!("no board within reach has {missing} of its blocks"));
-        writeln!(io::stderr(), "not in the backup: {}: {}", pin.label(), plain(&why))
-    }
+fn as_count<S: serde::Serializer>(set: &CidSet, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(set.count())
+}
 
+impl CopySummary {
     /// This summary, with the work of an earlier pass over the same list.
     pub(super) fn after(self, first: &CopySummary) -> CopySummary {
         CopySummary {

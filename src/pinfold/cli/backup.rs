@@ -3,7 +3,9 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `manifest` | the files of one backup |
+//! | `manifest`, `cid_set` | the files of one backup |
+//! | `files` | which backups a folder has; removing one |
+//! | `audit`, `marks` | which of them are damaged; remembering that |
 //! | `snapshot` | fetching them from the peer |
 //! | `folder`, `space` | storing them in a folder; the space that is left free there |
 //! | `retention`, `inventory` | which backups go; whose backups a folder has |
@@ -18,12 +20,16 @@
 //! snapshot is not saved again. Nor is a snapshot without pins if others exist: it more likely comes from a
 //! board that lost its data than from a deliberately emptied list. A backup stops before it fills the disk.
 
+pub(super) mod audit;
 pub(super) mod checked;
+pub(super) mod cid_set;
 pub(super) mod damage;
+pub(super) mod files;
 pub(super) mod folder;
 pub(crate) mod inventory;
 pub(super) mod list;
 pub(crate) mod manifest;
+pub(crate) mod marks;
 pub(super) mod pack;
 pub(super) mod reading;
 pub(super) mod records;
@@ -92,7 +98,7 @@ fn default_keep(client: &Client, dir: &Path) -> Keep {
 
 fn drop_one(dir: &Path, name: &str, encoding: Encoding) -> Outcome {
     let _lock = FolderLock::shared(dir);
-    let list = folder::drop_by_name(dir, name)?.display().to_string();
+    let list = files::drop_by_name(dir, name)?.display().to_string();
     writeln!(encoding.text_out(), "dropped {list}; the next backup with --content frees its space")?;
     encoding.print_json(&json!({ "dropped": [list] }))
 }
@@ -182,6 +188,7 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
     if encoding == Encoding::Text || saved.is_err() {
         rotation.tell()?;
     }
+    rotation.conditions.iter().try_for_each(|condition| condition.tell(&dir))?;
     let (latest, copied) = saved?;
     report(&dir, latest, fetched.manifest.pins, copied, &rotation, encoding)
 }
@@ -221,6 +228,7 @@ fn report(
             "dropped": shown(&rotation.dropped),
             "spared": shown(&rotation.spared),
             "others": shown(&rotation.others),
+            "backups": rotation.conditions,
         }))?,
         (Encoding::Text, Some(copied)) => {
             out.text(&copied.text(&dir.join(archives::FOLDER).display().to_string()))?
@@ -231,6 +239,9 @@ fn report(
     if encoding == Encoding::Text {
         secrets.as_deref().map(tell_secrets).transpose()?;
         tell_left_out(&left_out)?;
+    }
+    if rotation.conditions.iter().any(|backup| backup.number == number && backup.is_damaged()) {
+        return Err(Failure::Found);
     }
     outcome(copied.as_ref())
 }
@@ -258,6 +269,7 @@ fn into_stream(client: &Client, with_content: bool, secrets: WithSecrets, encodi
     if let Some(copied) = &copied {
         manifest.content = ContentCoverage::Saved;
         manifest.unavailable = copied.unavailable;
+        manifest.never_fetched = copied.never_fetched.clone();
         tar.append_bytes(&BackupPart::Manifest.name(STREAM_NUMBER), &to_json(&manifest)?)?;
     }
     tar.finish()?;

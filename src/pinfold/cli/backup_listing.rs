@@ -1,9 +1,13 @@
 //! What the peer shows of the backups in a folder, without reading their content.
 
-use super::backup::manifest::{unfinished_cluster, BackupPart, ContentCoverage, Manifest};
+use super::backup::inventory::{backups_for, open_regular};
+use super::backup::manifest::{unfinished_cluster, BackupPart, Manifest};
+use super::backup::marks::BackupMark;
 use super::backup::records::records;
+use super::backup::retention::BackupOwner;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::backup_jobs::{ListedBackup, TreeVisitor};
+use pinfold_state::backup_schedule::{BackupFindings, FlaggedBackup, MAX_FLAGGED};
 use pinfold_state::transfer::BackupRotation;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -25,6 +29,27 @@ pub fn backups_in(folder: &Path) -> Result<Vec<ListedBackup>> {
         }
     }
     Ok(numbers.into_iter().rev().filter_map(|number| describe(folder, number).ok()).collect())
+}
+
+/// What the last check found in a folder, for a cluster that has had these ids.
+pub fn findings(folder: &Path, own_ids: &[String]) -> Result<BackupFindings> {
+    let backups = backups_for(folder, own_ids, open_regular)?;
+    let last_good =
+        backups.iter().rfind(|backup| backup.owner == BackupOwner::Own && backup.lacking == Some(0));
+    let flagged = backups.iter().rev().map(|backup| FlaggedBackup {
+        number: backup.number,
+        taken: backup.taken,
+        damaged: backup.is_damaged,
+        blocks_pruning: BackupMark::BlocksPruning.is_on(folder, backup.number),
+    });
+    let manifest = last_good
+        .and_then(|good| Manifest::read(&open(folder, BackupPart::Manifest, good.number).ok()?).ok());
+    Ok(BackupFindings {
+        flagged: flagged.filter(|backup| backup.damaged || backup.blocks_pruning).take(MAX_FLAGGED).collect(),
+        last_good_damaged: last_good.is_some_and(|good| good.is_damaged),
+        never_fetched: manifest.map_or(0, |manifest| manifest.never_fetched.count()),
+        others: backups.iter().filter(|backup| backup.owner == BackupOwner::Other).count() as u64,
+    })
 }
 
 /// First backups that were interrupted. They have no number yet, but may be all that is left of their
@@ -53,12 +78,13 @@ pub fn describe(folder: &Path, number: u64) -> Result<ListedBackup> {
     else {
         return Ok(ListedBackup { number, ..ListedBackup::default() });
     };
+    let is_complete = manifest.is_complete() && !BackupMark::Damaged.is_on(folder, number);
     let snapshot = manifest.snapshot;
     let ids = snapshot.ancestors.into_iter().take(MAX_ANCESTORS).chain([snapshot.cluster]);
     Ok(ListedBackup {
         number,
         taken: Some(snapshot.taken),
-        complete: manifest.content == ContentCoverage::Saved && manifest.unavailable == 0,
+        complete: is_complete,
         accounts: manifest.sha256.contains_key(&BackupPart::Secrets),
         clusters: ids.filter(|id| id.len() <= 2 * size_of::<u64>()).collect(),
         own: false,

@@ -9,6 +9,7 @@ use super::{commands, local_time};
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::text::counted;
 use pinfold_cluster::backup_jobs::{BackupJob, BackupStatus, JobKind, JobProgress, ScheduleRequest};
 use serde_json::{json, Value};
 use std::io::Write as _;
@@ -97,9 +98,10 @@ fn progress_text(JobProgress { phase, done, total, in_bytes }: &JobProgress) -> 
 /// The last good backup and the running one, for `overview` too.
 pub(super) fn summary(status: &BackupStatus) -> String {
     let board = plain(&status.schedule.peername);
+    let since = if status.findings.last_good_damaged { ", damaged since" } else { "" };
     let mut text = match &status.last_good {
         Some(good) => format!(
-            "last good backup: {} on {board} ({} new, {} verified, {} free)\n",
+            "last good backup: {} on {board} ({} new, {} verified, {} free){since}\n",
             local_time::with_zone(good.started),
             bytes(good.new_bytes),
             bytes(good.verified_bytes),
@@ -126,6 +128,18 @@ fn text(status: &BackupStatus, offset: i64) -> String {
         schedule.keep,
         summary(status)
     );
+    if let pins @ 1.. = status.findings.never_fetched {
+        text += &format!(
+            "left out: the content of {}, which the cluster has never fetched\n",
+            counted(pins, "pin")
+        );
+    }
+    if let others @ 1.. = status.findings.others {
+        text += &format!(
+            "the folder also has {} of another or an unknown cluster, which only --take-over replaces\n",
+            counted(others, "backup")
+        );
+    }
     text.extend(status.problems().iter().map(|problem| format!("{}\n", plain(&problem.what))));
     text
 }

@@ -949,7 +949,7 @@ commands! {
         scrub: Option<usize> = Flag::value("scrub", &[], "PERCENT", "with --content, verify this share of the archives, a different part each time, and mend them"),
         secrets: bool = Flag::switch("secrets", &[], "insist on them; standard output gets them only with this flag"),
         take_over: bool = Flag::switch("take-over", &[], "let new backups replace those of other clusters that FOLDER has now"),
-        verify: bool = Flag::switch("verify", &[], "check the backup in FOLDER, or on standard input; the next one mends what is damaged"),
+        verify: bool = Flag::switch("verify", &[], "check all backups in FOLDER, one list there, or standard input; the next one mends what is damaged"),
         [folder: Option<String>]
     }
 

@@ -195,7 +195,15 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     }
     // Pins without content would hold up the boards' queues.
     if saved.has_content() && report.without_content == 0 {
-        let is_settled = copies::wait(client, &sent.stored, &mut report)?;
+        let mut awaited = sent.stored;
+        if report.content < report.pins.lines {
+            for pin in scope.pins(&saved.list) {
+                if let Some(pin) = Some(pin?).filter(|pin| saved.was_never_fetched(&pin.cid)) {
+                    awaited.remove(&key(&pin.cid));
+                }
+            }
+        }
+        let is_settled = copies::wait(client, &awaited, &mut report)?;
         let doubt = "any content that the cluster deleted during the restore: run the restore again";
         report.missing.extend((has_repinned && !is_settled).then(|| doubt.to_owned()));
     }
@@ -224,6 +232,16 @@ fn point_out_others(from: &Path) -> Outcome {
         better.map(|list| format!("{} is older, but lacks less content", list.display())),
         inventory::describe_others(&inventory::lists_of_others(from, &backups)),
     ];
+    if let Some(last) = backups
+        .last()
+        .filter(|last| Some(last.number) > newest.as_deref().and_then(BackupPart::number_of_list))
+    {
+        writeln!(
+            io::stderr(),
+            "{} is missing, so an older backup is restored",
+            BackupPart::List.name(last.number)
+        )?;
+    }
     for hint in hints.iter().flatten() {
         writeln!(io::stderr(), "{hint}; to restore that one, name it instead of the folder")?;
     }
@@ -318,7 +336,7 @@ impl RestoreReport {
                 self.pins.errors.extend(error.map(|error| RefusedLine { line: pin.number, error }));
             } else if findings.covers(&pin) || scope.parts(&pin.cid).is_some_and(has_parts) {
                 self.content += 1;
-            } else if saved.has_content() {
+            } else if saved.has_content() && !saved.was_never_fetched(&pin.cid) {
                 self.without_content += 1;
                 writeln!(io::stderr(), "{}", findings.verdict(&pin))?;
             }

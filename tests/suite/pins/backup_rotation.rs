@@ -9,7 +9,7 @@ use std::path::Path;
 use support::cluster::{Cluster, Peer};
 use support::damage::overwrite;
 
-fn list(number: u64) -> String {
+pub(super) fn list(number: u64) -> String {
     format!("pinset-{number:06}.ndjson")
 }
 

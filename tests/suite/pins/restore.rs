@@ -7,8 +7,8 @@ use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use support::cluster::{cid_of, ok, Cluster, Peer, SECRET};
-use support::damage::{archives_of, files_below, only_archive};
+use support::cluster::{ok, Cluster, Peer, SECRET};
+use support::damage::{archives_of, files_below, only_archive, overwrite};
 use support::disk::SmallDisk;
 use support::files::becomes;
 use support::kubo::KuboDaemon;
@@ -103,11 +103,12 @@ fn content_stays_as_long_as_a_list_names_it() {
     let then = running(tmp.path().join("then"));
     ok(then.ctl(&["restore", text(&backup.join("pinset-000001.ndjson"))]));
     assert_whole(tmp.path(), &then);
-    peer.json("POST", &format!("/pins/{}", cid_of(1)));
+    let lost = peer.put("photo", "a photo that rots");
+    overwrite(&peer.folder.join("ipfs"), b"a photo that rots");
     // The backup reports the unavailable pin, and saves everything else.
     let short = peer.ctl(&["backup", "--keep", "2", "--content", text(&backup)]);
     assert_eq!(short.status.code(), Some(1), "{short:?}");
-    assert!(String::from_utf8_lossy(&short.stderr).contains(&cid_of(1)), "{short:?}");
+    assert!(String::from_utf8_lossy(&short.stderr).contains(&lost), "{short:?}");
     assert!(
         String::from_utf8_lossy(&short.stdout).contains("the content of 1 is currently unavailable"),
         "{short:?}"

@@ -13,7 +13,7 @@ use std::path::Path;
 
 const DAY: i64 = 86_400;
 pub(super) const SET_UP: &[&str] = &["backup-schedule", "--same-disk", "--wait"];
-const NOW: &[&str] = &["backup-schedule", "--now", "--wait"];
+pub(super) const NOW: &[&str] = &["backup-schedule", "--now", "--wait"];
 
 /// A cluster whose last board has the backup disk.
 pub(super) fn cluster_with(boards: usize, disk: &Path) -> Cluster {
@@ -26,11 +26,11 @@ pub(super) fn cluster_with(boards: usize, disk: &Path) -> Cluster {
     })
 }
 
-fn status(peer: &Peer) -> Value {
+pub(super) fn status(peer: &Peer) -> Value {
     peer.json("GET", "/backups/schedule")
 }
 
-fn alerts(peer: &Peer) -> Webhook {
+pub(super) fn alerts(peer: &Peer) -> Webhook {
     let webhook = Webhook::start();
     Login::default().json(peer, "PUT /alerts", &json!({ "webhook": webhook.url }).to_string());
     webhook

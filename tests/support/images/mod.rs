@@ -7,11 +7,13 @@
 //!
 //! [`trace`] runs a workload in a child under the recorder; [`disk`] is the model of what a disk may hold;
 //! [`search`] builds the images and hands them to a contract; [`store`], [`node`], [`migration`], [`backup`]
-//! and [`files`] are workloads with contracts.
+//! and [`files`] are workloads with contracts. [`sweep`] and [`calls`] let the recorder fail calls instead.
 
 #![allow(dead_code)]
 
 pub mod backup;
+pub mod backup_calls;
+pub mod calls;
 pub mod disk;
 pub mod files;
 pub mod migration;

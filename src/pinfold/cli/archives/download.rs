@@ -12,6 +12,7 @@ use hyper::Method;
 use pinfold_base::types::ErrorBody;
 use pinfold_ipfs::car::SalvageReader;
 use pinfold_state::PinMode;
+use std::collections::HashSet;
 use std::io::{self, Read};
 
 /// An archive streamed from the peer. A failure reads as end of file; see [`Download::refusal`].
@@ -83,6 +84,22 @@ impl BlockSource for Client {
             answer => {
                 let download = Download::new(self, Ok(answer?), Progress::none().counter());
                 Ok(Some(download.into_blocks(&[], |download| download.answer.err())))
+            }
+        }
+    }
+
+    fn never_fetched(&self, pins: &[Cid]) -> Outcome<HashSet<Cid>> {
+        match self.call_with(&Method::POST, "/backup/unfetched", &pins.iter().map(Cid::to_string).collect()) {
+            // An older board lacks the route. Without an answer, the pins count as unavailable.
+            Err(Failure::Api(_)) => Ok(HashSet::new()),
+            answer => {
+                let answer = answer?.unwrap_or_default();
+                Ok(answer
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|cid| cid.as_str()?.parse().ok())
+                    .collect())
             }
         }
     }

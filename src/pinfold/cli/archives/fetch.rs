@@ -40,6 +40,9 @@ pub trait BlockSource {
 
     /// All available blocks of a pin. A [`Failure::Api`] says why some are missing, and affects no other pin.
     fn pin(&self, cid: Cid, mode: PinMode) -> Blocks<'_>;
+
+    /// Those of these pins of which the cluster knows that it has never had all the content.
+    fn never_fetched(&self, pins: &[Cid]) -> Outcome<HashSet<Cid>>;
 }
 
 enum Task {

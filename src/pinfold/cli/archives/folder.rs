@@ -5,30 +5,34 @@
 //! the cluster lack it.
 
 use super::fetch::{BlockSource, Fetcher};
+use super::lacking::LackingPins;
 use super::pin_files::PinFiles;
 use super::prune::prune;
 use super::store::{remove, ArchiveStore};
-use super::survey::{next_batch, BundledEntries, PinRoot, Survey};
+use super::survey::{next_batch, BundledEntries, PinRoot};
 use super::{each_name, ArchiveName, CopySummary, FOLDER};
+use crate::cli::backup::audit::{BackupCondition, FolderAudit};
+use crate::cli::backup::cid_set::CidSet;
+use crate::cli::backup::files::BackupFiles;
 use crate::cli::backup::list::{key, pins};
-use crate::cli::backup::manifest::{BackupPart, ContentCoverage, Manifest};
+use crate::cli::backup::manifest::Manifest;
 use crate::cli::backup::space::DiskReserve;
 use crate::cli::failure::Outcome;
 use crate::cli::progress::{Progress, Unit};
 use pinfold_base::durable::sync_folder;
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Result};
 use pinfold_ipfs::car;
 use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 pub struct FolderContent<'a> {
     folder: &'a Path,
     store: ArchiveStore,
-    survey: Survey,
+    audit: FolderAudit,
 }
 
 fn open(path: &Path) -> Result<File> {
@@ -38,7 +42,12 @@ fn open(path: &Path) -> Result<File> {
 impl FolderContent<'_> {
     /// The caller must hold the folder's lock.
     pub fn open(folder: &Path) -> Result<FolderContent<'_>> {
-        Ok(FolderContent { folder, store: ArchiveStore::for_writing(folder)?, survey: Survey::default() })
+        Ok(FolderContent { folder, store: ArchiveStore::for_writing(folder)?, audit: FolderAudit::default() })
+    }
+
+    /// For a run that copies and frees nothing.
+    pub fn for_reading(folder: &Path) -> Result<FolderContent<'_>> {
+        Ok(FolderContent { folder, store: ArchiveStore::for_reading(folder)?, audit: FolderAudit::default() })
     }
 
     /// Verifies `scrub` percent of the archives, and then makes durable what `list` needs and the folder
@@ -53,9 +62,11 @@ impl FolderContent<'_> {
             let progress = Progress::start("verifying", Unit::Bytes, bytes);
             copied.scrubbed = self.store.scrub(bytes, &progress.counter())?;
         }
-        for archive in self.store.damaged() {
+        let damaged = self.store.damaged().map(|archive| (archive, "damaged or unreadable"));
+        for (archive, what) in damaged.chain(self.store.vanished.iter().map(|archive| (*archive, "missing")))
+        {
             copied.damaged += 1;
-            writeln!(io::stderr(), "{archive} is damaged, and will be replaced: check the disk")?;
+            writeln!(io::stderr(), "{archive} is {what}: check the disk")?;
         }
         let progress = Progress::start("copying", Unit::Bytes, 0);
         let mut fetcher = Fetcher::new(source, DiskReserve::on(self.folder), progress.counter());
@@ -63,8 +74,8 @@ impl FolderContent<'_> {
         let (mut listed, mut is_complete) = (pins(list), true);
         while let Some(batch) = next_batch(&self.store.index, &mut listed, |_| true)? {
             let (mut covered, lacking) = self.partition(batch)?;
-            fetcher.fetch_pins(&mut self.store, &self.survey.walk.whole, &lacking)?;
-            self.survey.walk.forget_failures();
+            fetcher.fetch_pins(&mut self.store, &self.audit.survey.walk.whole, &lacking)?;
+            self.audit.survey.walk.forget_failures();
             let (new, lacking) = self.partition(lacking)?;
             is_complete &= lacking.is_empty();
             copied.new += new.len() as u64;
@@ -74,14 +85,14 @@ impl FolderContent<'_> {
             pin_files.add(self.pinnable(covered)?)?;
         }
         if !is_complete {
-            self.copy_parts(list, &mut fetcher, &mut copied, &progress)?;
+            self.copy_parts(list, &mut fetcher, &mut copied, LackingPins::new(source, &progress))?;
         }
         self.store.commit()?;
         pin_files.remove_others()?;
         drop(progress);
         copied.bytes += fetcher.bytes;
         if copied.unavailable > 0 {
-            copied.affected_files = self.survey.findings.name_affected(list, |_| true)?;
+            copied.affected_files = self.audit.survey.findings.name_affected(list, |_| true)?;
         }
         Ok(copied)
     }
@@ -90,7 +101,7 @@ impl FolderContent<'_> {
     fn partition(&mut self, pins: Vec<PinRoot>) -> Result<(Vec<PinRoot>, Vec<PinRoot>)> {
         let (mut covered, mut lacking) = (Vec::new(), Vec::new());
         for pin in pins {
-            let missing = self.survey.examine(&self.store.index, &pin.cid(), pin.mode)?;
+            let missing = self.audit.survey.examine(&self.store.index, &pin.cid(), pin.mode)?;
             if missing == 0 { &mut covered } else { &mut lacking }.push(pin);
         }
         Ok((covered, lacking))
@@ -114,86 +125,86 @@ impl FolderContent<'_> {
         list: &File,
         fetcher: &mut Fetcher<'_>,
         copied: &mut CopySummary,
-        progress: &Progress,
+        mut lacking: LackingPins<'_>,
     ) -> Outcome {
-        let entries = BundledEntries::of(list, |pin| !self.survey.findings.is_whole(pin))?;
-        fetcher.fetch(&mut self.store, &self.survey.walk.whole, entries.all(), PinMode::Recursive)?;
-        self.survey.walk.forget_failures();
+        let entries = BundledEntries::of(list, |pin| !self.audit.survey.findings.is_whole(pin))?;
+        fetcher.fetch(&mut self.store, &self.audit.survey.walk.whole, entries.all(), PinMode::Recursive)?;
+        self.audit.survey.walk.forget_failures();
         for pin in pins(list) {
-            let Some(pin) = Some(pin?).filter(|pin| !self.survey.findings.covers(pin)) else { continue };
-            match self.survey.examine_parts(&self.store.index, &pin, &entries)? {
+            let Some(pin) = Some(pin?).filter(|pin| !self.audit.survey.findings.covers(pin)) else {
+                continue;
+            };
+            let missing = self.audit.survey.examine(&self.store.index, &pin.cid, pin.mode)?;
+            self.audit.survey.examine_parts(&self.store.index, &pin.cid, &entries)?;
+            let refusal = fetcher.refusals.remove(&key(&pin.cid));
+            match missing {
                 0 => (copied.pins, copied.new) = (copied.pins + 1, copied.new + 1),
-                missing => progress.print(|| {
-                    copied.add_unavailable(&pin, missing, fetcher.refusals.remove(&key(&pin.cid)))
-                })?,
+                _ => lacking.add(pin, missing, refusal, copied)?,
             }
         }
+        lacking.flush(copied)
+    }
+
+    /// Records in a manifest what the folder has of its `list`, which has just been copied.
+    pub fn describe(&mut self, list: &File, copied: &CopySummary, manifest: &mut Manifest) -> Result<()> {
+        (manifest.unavailable, manifest.never_fetched) = (copied.unavailable, copied.never_fetched.clone());
+        manifest.gaps = None;
+        if manifest.incomplete() > 0 {
+            let incomplete = self.audit.survey.examine_list(&self.store.index, list)?;
+            manifest.gaps = self.audit.survey.gaps(&self.store.index, &incomplete, &CidSet::default())?;
+        }
+        manifest.note_shared_content(copied.unavailable > 0 && self.may_have_orphans()?);
         Ok(())
     }
 
     /// Whether damage or an interruption since the newest backup may have left blocks that no stored root
     /// leads to.
-    pub fn may_have_orphans(&self) -> Result<bool> {
-        let has_lost_more = |list: PathBuf| {
-            let incomplete =
-                open(&list).and_then(|list| Survey::default().examine_list(&self.store.index, &list));
-            let saved =
-                Manifest::of_list(&list).filter(|manifest| manifest.content == ContentCoverage::Saved);
-            saved.zip(incomplete.ok()).is_some_and(|(saved, incomplete)| incomplete > saved.unavailable)
-        };
+    fn may_have_orphans(&self) -> Result<bool> {
+        // An audit of its own, because that backup may be about to go.
+        let is_damaged = |number| FolderAudit::default().condition(&self.store, number).is_damaged();
         Ok(self.store.has_resumed
             || self.store.damaged().next().is_some()
-            || BackupRotation::of(self.folder)?.newest().is_some_and(has_lost_more))
+            || !self.store.vanished.is_empty()
+            || BackupFiles::of(self.folder)?.numbers().pop_last().is_some_and(is_damaged))
     }
 
-    /// Frees what no list of the folder needs. The list with the number `copied` is not read again. Returns
-    /// false if it finds damage, which the next copy repairs.
-    pub fn free(mut self, copied: Option<u64>) -> Outcome<bool> {
-        let is_intact = self.prune(copied)?;
+    /// Examines a backup. This run then frees none of its blocks.
+    pub fn is_damaged(&mut self, number: u64) -> bool {
+        self.audit.condition(&self.store, number).is_damaged()
+    }
+
+    pub fn note_new_manifest(&mut self, number: u64) {
+        self.audit.forget(number);
+    }
+
+    /// The conditions of all backups, oldest first.
+    pub fn conditions(&mut self) -> Result<Vec<BackupCondition>> {
+        self.audit.all(&self.store)
+    }
+
+    /// Frees what no list of the folder needs. Returns false if it finds damage, which the next copy repairs.
+    pub fn free(mut self) -> Result<bool> {
+        let is_intact = self.prune()?;
         self.store.close()?;
         Ok(is_intact)
     }
 
     /// Frees the blocks that neither the saved lists nor `list` need. Returns whether any space was freed.
-    pub fn free_for(mut self, list: &File) -> Outcome<bool> {
+    pub fn free_for(mut self, list: &File) -> Result<bool> {
         let before = self.store.size();
-        self.survey.examine_list(&self.store.index, list)?;
-        self.prune(None)?;
+        self.audit.survey.examine_list(&self.store.index, list)?;
+        self.prune()?;
         Ok(self.store.size() < before)
     }
 
-    fn prune(&mut self, copied: Option<u64>) -> Outcome<bool> {
+    fn prune(&mut self) -> Result<bool> {
         // A list that was removed must not come back after a power cut.
         sync_folder(self.folder)?;
-        let rotation = BackupRotation::of(self.folder)?;
-        let mut keeps_all = false;
-        for list in rotation.all().filter(|list| BackupPart::number_of_list(list) != copied) {
-            if let Err(error) = self.examine_saved(&list) {
-                keeps_all = true;
-                writeln!(
-                    io::stderr(),
-                    "no space is freed until {} is dropped or deleted: {error}",
-                    list.display()
-                )?;
-            }
+        if self.conditions()?.iter().any(|backup| backup.blocks_pruning) {
+            return Ok(true);
         }
-        if !keeps_all {
-            self.remove_pieces(&rotation)?;
-        }
-        Ok(prune(&mut self.store, &|block| keeps_all || self.survey.needed.contains(block))?)
-    }
-
-    /// Marks the blocks that a backup needs. Fails if they are unknown: what a lost block links to may be
-    /// needed again, when an archive is put back or a board returns.
-    fn examine_saved(&mut self, list: &Path) -> Result<()> {
-        let incomplete = self.survey.examine_list(&self.store.index, &open(list)?)?;
-        match Manifest::of_list(list).map_or(incomplete > 0, |manifest| manifest.has_lost_content(incomplete))
-        {
-            true => {
-                Err(Error::corrupt(format!("the content of {incomplete} of its pins is damaged or missing")))
-            }
-            false => Ok(()),
-        }
+        self.remove_pieces(&BackupRotation::of(self.folder)?)?;
+        prune(&mut self.store, &|block| self.audit.survey.needed.contains(block))
     }
 
     /// Removes the pieces of an unpacked stream that no list names. They are not indexed, because their

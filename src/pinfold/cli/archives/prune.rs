@@ -1,6 +1,6 @@
 //! Frees the blocks that no backup of a folder needs, and replaces damaged archives.
 //!
-//! An archive is deleted only once the blocks that are still needed of it are durable in a new one.
+//! An archive is deleted only once the blocks that are still needed of it are durable and intact in another.
 
 use super::store::{ArchiveId, ArchiveStore, BlockId, MAX_ARCHIVE};
 use crate::cli::backup::space::free_space;
@@ -59,7 +59,8 @@ fn plan(store: &ArchiveStore, is_needed: &dyn Fn(BlockId) -> bool) -> Result<Vec
     let archives = store.index.archives();
     let merges = archives.values().filter(|archive| archive.end.size < SMALL).count() > MANY_SMALL;
     let mut plan = Vec::new();
-    for (&id, archive) in archives {
+    // A disk often recovers from read errors, so the next run tries again before it replaces such an archive.
+    for (&id, archive) in archives.iter().filter(|(id, _)| !store.newly_unreadable.contains(id)) {
         let size = archive.end.size;
         if !archive.blocks.clone().any(is_needed) {
             plan.push(Rewrite { id, needed_bytes: 0, urgency: 100 });
@@ -93,12 +94,20 @@ fn rewrite(
     first_copy: BlockId,
     counter: &Counter,
 ) -> Result<bool> {
-    for block in store.index.archives()[&id].blocks.clone().filter(|block| is_needed(*block)) {
+    for block in store.index.archives()[&id].blocks.clone() {
         let (page, position) = store.index.locate(block)?;
         let cid = page.cid(position);
         // Archives of earlier releases have blocks in common.
         if store.is_pending(cid) || store.index.find_where(cid, |copy| copy >= first_copy)?.is_some() {
             continue;
+        }
+        if !is_needed(block) {
+            match store.index.find_where(cid, is_needed)? {
+                Some(kept) if store.read_copy(kept)?.is_none() => {
+                    return store.distrust(store.index.locate(kept)?.0.archive).map(|()| false)
+                }
+                _ => continue,
+            }
         }
         let Some(intact) = store.read(block)? else { return store.distrust(id).map(|()| false) };
         counter.add(store.add(&intact)?);

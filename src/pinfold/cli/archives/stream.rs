@@ -1,6 +1,7 @@
 //! Standard output as the target of a backup.
 
 use super::download::Download;
+use super::lacking::LackingPins;
 use super::{ArchiveName, CopySummary, FOLDER};
 use crate::cli::backup::checked::VerifiedSource;
 use crate::cli::backup::damage::DamageReport;
@@ -80,6 +81,7 @@ pub fn into_stream(client: &Client, list: &File, tar: &mut TarTarget) -> Outcome
     let mut copied = CopySummary::default();
     let mut findings = DamageReport::default();
     let mut pack = Pack::default();
+    let mut lacking = LackingPins::new(client, &progress);
     for pin in pins(list) {
         let pin = pin?;
         let mut download = Download::of_pin(client, pin.cid, pin.mode, progress.counter());
@@ -91,14 +93,14 @@ pub fn into_stream(client: &Client, list: &File, tar: &mut TarTarget) -> Outcome
             copied.new += 1;
             copied.bytes += download.bytes;
         } else {
-            let refusal = download.refusal()?;
-            progress.print(|| copied.add_unavailable(&pin, missing, refusal))?;
+            lacking.add(pin, missing, download.refusal()?, &mut copied)?;
         }
         if pack.is_full() {
             write_small(std::mem::take(&mut pack), tar)?;
         }
     }
     write_small(pack, tar)?;
+    lacking.flush(&mut copied)?;
     drop(progress);
     if copied.unavailable > 0 {
         copied.affected_files = findings.name_affected(list, |_| true)?;

@@ -1,11 +1,13 @@
 //! Finds out from a folder's index which pins and files it has whole, and which blocks they need.
 
 use super::store::{BlockIndex, BlockSet, DagWalk};
+use crate::cli::backup::cid_set::CidSet;
 use crate::cli::backup::damage::DamageReport;
 use crate::cli::backup::list::{key, pins, ListedContent};
 use crate::cli::backup::records::records;
 use cid::Cid;
 use pinfold_base::error::Result;
+use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_state::PinMode;
 use std::collections::HashMap;
@@ -50,6 +52,7 @@ pub fn next_batch(
 
 /// The entries inside added folders, by the [`key`] of the folder's pin. Where a folder's block is lost, only
 /// they lead to its files.
+#[derive(Default)]
 pub struct BundledEntries(HashMap<u64, Vec<u8>>);
 
 impl BundledEntries {
@@ -77,6 +80,21 @@ impl BundledEntries {
 
 fn unpack(mut cids: &[u8]) -> impl Iterator<Item = Cid> + '_ {
     std::iter::from_fn(move || Cid::read_bytes(&mut cids).ok())
+}
+
+/// The pins of a list that lack blocks.
+#[derive(Default)]
+pub struct IncompletePins {
+    /// Packed CIDs, since they can be all pins of a list.
+    recursive: Vec<u8>,
+    direct: Vec<u8>,
+    entries: BundledEntries,
+}
+
+impl IncompletePins {
+    pub fn count(&self) -> u64 {
+        (unpack(&self.recursive).count() + unpack(&self.direct).count()) as u64
+    }
 }
 
 #[derive(Default)]
@@ -118,43 +136,64 @@ impl Survey {
         Ok(missing)
     }
 
-    /// The same for a pin that is known to lack blocks. It also examines its entries.
-    pub fn examine_parts(
-        &mut self,
-        index: &BlockIndex,
-        pin: &ListedContent,
-        entries: &BundledEntries,
-    ) -> Result<usize> {
-        let missing = self.examine(index, &pin.cid, pin.mode)?;
-        let mut has_any = index.has_had(&pin.cid.to_bytes())?;
-        for entry in entries.below(&pin.cid) {
+    /// Examines the entries of a pin that lacks blocks.
+    pub fn examine_parts(&mut self, index: &BlockIndex, pin: &Cid, entries: &BundledEntries) -> Result<()> {
+        let mut has_any = index.has_had(&pin.to_bytes())?;
+        for entry in entries.below(pin) {
             if self.count_missing(index, &entry, PinMode::Recursive)? == 0 {
                 self.findings.add_part(&entry);
                 has_any = true;
             }
         }
         if has_any {
-            self.findings.add_partial(&pin.cid);
+            self.findings.add_partial(pin);
         }
-        Ok(missing)
+        Ok(())
     }
 
-    /// Examines the pins of a list that are not known to be whole. Returns how many lack blocks.
-    pub fn examine_list(&mut self, index: &BlockIndex, list: &File) -> Result<u64> {
-        let (mut listed, mut incomplete) = (pins(list), 0);
+    /// Examines the pins of a list that are not known to be whole.
+    pub fn examine_list(&mut self, index: &BlockIndex, list: &File) -> Result<IncompletePins> {
+        let (mut listed, mut incomplete) = (pins(list), IncompletePins::default());
+        let IncompletePins { recursive, direct, entries } = &mut incomplete;
         while let Some(batch) = next_batch(index, &mut listed, |pin| !self.findings.covers(pin))? {
             for pin in batch {
-                incomplete += u64::from(self.examine(index, &pin.cid(), pin.mode)? > 0);
-            }
-        }
-        if incomplete > 0 {
-            let entries = BundledEntries::of(list, |pin| !self.findings.is_whole(pin))?;
-            for pin in pins(list) {
-                if let Some(pin) = Some(pin?).filter(|pin| !self.findings.covers(pin)) {
-                    self.examine_parts(index, &pin, &entries)?;
+                if self.examine(index, &pin.cid(), pin.mode)? > 0 {
+                    if pin.mode == PinMode::Direct { &mut *direct } else { &mut *recursive }
+                        .extend(pin.bytes);
                 }
             }
         }
+        if !recursive.is_empty() {
+            *entries = BundledEntries::of(list, |pin| !self.findings.is_whole(pin))?;
+        }
+        unpack(recursive)
+            .chain(unpack(direct))
+            .try_for_each(|pin| self.examine_parts(index, &pin, entries))?;
         Ok(incomplete)
+    }
+
+    /// The missing blocks of examined pins, except those at or below the `known` ones; `None` if there are too
+    /// many. It does not enter what is whole.
+    pub fn gaps(&self, index: &BlockIndex, pins: &IncompletePins, known: &CidSet) -> Result<Option<CidSet>> {
+        let (mut gaps, mut seen, mut fits) = (CidSet::default(), BlockSet::default(), true);
+        let mut enter = |cid: &[u8]| -> Result<_> {
+            if known.contains(cid) {
+                return Ok(None);
+            }
+            let block = index.find(cid)?;
+            fits &= block.is_some() || gaps.try_insert(cid);
+            Ok(block.filter(|block| !self.walk.whole.contains(*block) && seen.insert(*block)))
+        };
+        let roots = unpack(&pins.recursive).chain(unpack(&pins.direct)).chain(pins.entries.all());
+        for root in roots.flat_map(|root| stored_links(vec![root])) {
+            let mut open = Vec::from_iter(enter(&root.to_bytes())?);
+            while let Some(block) = open.pop() {
+                let (page, position) = index.locate(block)?;
+                for link in (0..).map_while(|number| page.link(position, number)) {
+                    open.extend(enter(link.cid)?);
+                }
+            }
+        }
+        Ok(fits.then_some(gaps))
     }
 }

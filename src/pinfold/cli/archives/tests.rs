@@ -1,5 +1,7 @@
 //! Backups into a real folder from a cluster that is only a map of blocks. Archives are small in these tests.
 
+mod keeping;
+
 use super::fetch::Blocks;
 use super::store::{links, ArchiveId, ArchiveStore, INDEX, INDEX_FILE, MAX_ARCHIVE};
 use super::*;
@@ -17,8 +19,9 @@ use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
 use serde_json::json;
 use std::cell::Cell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::File;
+use std::io::Write as _;
 use std::path::PathBuf;
 use testkit::dice::Dice;
 
@@ -27,6 +30,8 @@ struct Fixture {
     blocks: HashMap<Cid, Block>,
     /// Blocks that the cluster cannot give.
     lost: BTreeSet<Cid>,
+    /// Pins that it has never had in full.
+    dead: HashSet<Cid>,
     /// How many blocks it has sent in the last backup, and after how many it breaks off.
     sent: Cell<usize>,
     limit: usize,
@@ -38,6 +43,10 @@ impl BlockSource for Fixture {
         Ok((!self.is_older_board).then(|| self.send(cids.to_vec())))
     }
 
+    fn never_fetched(&self, _: &[Cid]) -> Outcome<HashSet<Cid>> {
+        Ok(self.dead.clone())
+    }
+
     fn pin(&self, cid: Cid, _: PinMode) -> Blocks<'_> {
         self.send(Vec::from_iter(self.below(vec![cid])))
     }
@@ -45,9 +54,9 @@ impl BlockSource for Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        let (blocks, lost, sent) = Default::default();
+        let (blocks, lost, dead, sent) = Default::default();
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        Fixture { folder, blocks, lost, sent, limit: usize::MAX, is_older_board: false }
+        Fixture { folder, blocks, lost, dead, sent, limit: usize::MAX, is_older_board: false }
     }
 
     fn send(&self, cids: Vec<Cid>) -> Blocks<'_> {
@@ -90,15 +99,7 @@ impl Fixture {
     }
 
     fn back_up(&self, pins: &[Cid], keep: usize, scrub: u8) -> Outcome<CopySummary> {
-        let mut list = tempfile::tempfile().unwrap();
-        pins.iter().for_each(|cid| writeln!(list, "{{\"cid\":\"{cid}\"}}").unwrap());
-        let manifest = json!({
-            "format": 1, "release": "", "cluster": "", "applied": 1, "taken": "2026-01-01T00:00:00Z", "left_out": [],
-            "sharing": { "links": [], "public": [], "followed": [] },
-            "pins": pins.len(), "sha256": { "list": sha256(&list).unwrap() }, "content": "none", "unavailable": 0, "streamed": false,
-        });
-        let manifest = serde_json::from_str(&manifest.to_string()).unwrap();
-        let fetched = &FetchedSnapshot { manifest, secrets: None, files: [(BackupPart::List, list)].into() };
+        let fetched = &snapshot_of("", pins);
         self.sent.set(0);
         Ok(FolderBackup::new(self.folder.path(), fetched, Keep::Exactly(keep))
             .save_with_content(self, scrub)?
@@ -148,6 +149,18 @@ impl Fixture {
         self.assert_whole();
         assert_eq!(self.stored().len(), self.needed().len());
     }
+}
+
+fn snapshot_of(cluster: &str, pins: &[Cid]) -> FetchedSnapshot {
+    let mut list = tempfile::tempfile().unwrap();
+    pins.iter().for_each(|cid| writeln!(list, "{{\"cid\":\"{cid}\"}}").unwrap());
+    let manifest = json!({
+        "format": 1, "release": "", "cluster": cluster, "applied": 1, "taken": "2026-01-01T00:00:00Z", "left_out": [],
+        "sharing": { "links": [], "public": [], "followed": [] },
+        "pins": pins.len(), "sha256": { "list": sha256(&list).unwrap() }, "content": "none", "unavailable": 0, "streamed": false,
+    });
+    let manifest = serde_json::from_str(&manifest.to_string()).unwrap();
+    FetchedSnapshot { manifest, secrets: None, files: [(BackupPart::List, list)].into() }
 }
 
 fn flip(path: &Path, at: usize) {

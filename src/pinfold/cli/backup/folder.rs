@@ -3,24 +3,30 @@
 //! The content is copied first, then the list is written, and only then are older backups removed. So an
 //! interrupted run leaves every backup as it was, and the next one finds its blocks.
 
+use super::audit::BackupCondition;
+use super::files::{drop_backup, remove_strays, BackupFiles};
 use super::inventory::{self, TakeOver};
 use super::manifest::{
-    read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest, UNFINISHED,
+    copy_with_sha256, read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest,
+    UNFINISHED,
 };
-use super::retention::{spared, surplus, Keep};
+use super::retention::{spared, surplus, BackupOwner, Keep};
 use super::snapshot::FetchedSnapshot;
 use super::space::DiskReserve;
 use crate::cli::archives::store::remove;
 use crate::cli::archives::{self, BlockSource, CopySummary, FolderContent};
 use crate::cli::failure::{Failure, Outcome};
-use pinfold_base::durable::{folder_of, sync_folder, write_private, write_private_with};
+use pinfold_base::durable::{write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_cluster::backup::SavedSecrets;
 use pinfold_state::transfer::BackupRotation;
 use std::cell::RefCell;
 use std::fs::File;
-use std::io::{self, Seek as _, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+
+/// How often one run copies again because pruning has found more damage.
+const MAX_REPAIRS: usize = 3;
 
 /// The newest backup of a folder.
 pub struct LatestBackup {
@@ -37,6 +43,8 @@ pub struct RotationReport {
     /// Those that stay beyond the number to keep.
     pub spared: Vec<PathBuf>,
     pub others: Vec<PathBuf>,
+    /// Empty for a run without content.
+    pub conditions: Vec<BackupCondition>,
 }
 
 impl RotationReport {
@@ -60,11 +68,12 @@ pub struct FolderBackup<'a> {
     fetched: &'a FetchedSnapshot,
     keep: Keep,
     dropped: RefCell<Vec<PathBuf>>,
+    conditions: RefCell<Vec<BackupCondition>>,
 }
 
 impl<'a> FolderBackup<'a> {
     pub fn new(dir: &'a Path, fetched: &'a FetchedSnapshot, keep: Keep) -> Self {
-        FolderBackup { dir, fetched, keep, dropped: RefCell::default() }
+        FolderBackup { dir, fetched, keep, dropped: RefCell::default(), conditions: RefCell::default() }
     }
 
     /// What this run has done to the older backups, even if it failed afterwards.
@@ -74,6 +83,7 @@ impl<'a> FolderBackup<'a> {
         let spared = spared(&backups, self.keep).into_iter();
         RotationReport {
             dropped: self.dropped.into_inner(),
+            conditions: self.conditions.into_inner(),
             spared: spared.map(|number| self.dir.join(BackupPart::List.name(number))).collect(),
             others: inventory::lists_of_others(self.dir, &backups),
         }
@@ -81,17 +91,20 @@ impl<'a> FolderBackup<'a> {
 
     /// Lets this cluster rotate all backups that the folder has now, in this run and in later ones.
     pub fn take_over(&self) -> Result<()> {
-        let snapshot = &self.fetched.manifest.snapshot;
-        let all = inventory::backups_in(self.dir, snapshot)?.into_iter();
-        TakeOver::record(
-            self.dir,
-            &snapshot.cluster,
-            all.map(|backup| (backup.number, backup.cluster)).collect(),
-        )
+        TakeOver::record(self.dir, &self.fetched.manifest.snapshot.cluster, inventory::open_any)
     }
 
     pub fn save_list(&self) -> Result<LatestBackup> {
-        self.remaining()?.map_or_else(|| self.store(self.fetched.manifest.clone()), Ok)
+        if let Some(latest) = self.remaining()? {
+            return Ok(latest);
+        }
+        let latest = self.store(self.fetched.manifest.clone())?;
+        let mut content = None;
+        self.rotate(1, |number| match &mut content {
+            None => Ok(content.insert(FolderContent::for_reading(self.dir)?).is_damaged(number)),
+            Some(content) => Ok(content.is_damaged(number)),
+        })?;
+        Ok(latest)
     }
 
     /// Also verifies `scrub` percent of the archives. The caller must hold the folder's lock.
@@ -101,15 +114,24 @@ impl<'a> FolderBackup<'a> {
         scrub: u8,
     ) -> Outcome<(LatestBackup, CopySummary)> {
         self.keep_abandoned()?;
-        let (mut latest, mut copied, is_intact) = match self.attempt(source, scrub) {
+        let (mut latest, mut copied, mut is_intact) = match self.attempt(source, scrub) {
             Err(Failure::Local(error)) if error.kind() == Kind::Full && self.make_room()? => {
                 self.attempt(source, 0)?
             }
             done => done?,
         };
+        for _ in 0..MAX_REPAIRS {
+            if !is_intact {
+                let (mended, again, is_mended) = self.attempt(source, 0)?;
+                (latest.manifest, copied, is_intact) = (mended.manifest, again.after(&copied), is_mended);
+            }
+        }
         if !is_intact {
-            let (mended, again, _) = self.attempt(source, 0)?;
-            (latest.manifest, copied) = (mended.manifest, again.after(&copied));
+            let folder = self.dir.display();
+            return Err(Error::io(format!(
+                "reading the archives in {folder} keeps failing: check the disk, or use another"
+            ))
+            .into());
         }
         Ok((latest, copied))
     }
@@ -138,58 +160,93 @@ impl<'a> FolderBackup<'a> {
         let mut content = FolderContent::open(self.dir)?;
         let (latest, copied) = if let Some(mut latest) = self.remaining()? {
             let path = self.dir.join(BackupPart::List.name(latest.number));
-            let copied = content.copy(
-                source,
-                &File::open(&path).context(format!("reading {}", path.display()))?,
-                scrub,
-            )?;
-            if let Some(manifest) = &mut latest.manifest {
-                if manifest.note_shared_content(
-                    copied.unavailable,
-                    copied.unavailable > 0 && content.may_have_orphans()?,
-                ) {
-                    write_private(
-                        &self.dir.join(BackupPart::Manifest.name(latest.number)),
-                        &manifest.encode()?,
-                    )?;
+            let list = File::open(&path).context(format!("reading {}", path.display()))?;
+            let copied = content.copy(source, &list, scrub)?;
+            if let Some(saved) = &mut latest.manifest {
+                let mut manifest = saved.clone();
+                content.describe(&list, &copied, &mut manifest)?;
+                // A manifest says what its backup once had, so it only ever improves.
+                let is_no_worse =
+                    saved.content != ContentCoverage::Saved || manifest.unavailable <= saved.unavailable;
+                let text = manifest.encode()?;
+                if is_no_worse && text != saved.encode()? && !content.is_damaged(latest.number) {
+                    write_private(&self.dir.join(BackupPart::Manifest.name(latest.number)), &text)?;
+                    content.note_new_manifest(latest.number);
+                    *saved = manifest;
                 }
             }
             (latest, copied)
         } else {
             if !self.has_any_content()? {
-                write_private_with(&self.unfinished_list(), |out| self.copy(self.list(), out))?;
+                write_private_with(&self.unfinished_list(), |out| self.copy(BackupPart::List, out))?;
             }
             let copied = content.copy(source, self.list(), scrub)?;
             let mut manifest = self.fetched.manifest.clone();
-            manifest.note_shared_content(
-                copied.unavailable,
-                copied.unavailable > 0 && content.may_have_orphans()?,
-            );
-            (self.store(manifest)?, copied)
+            content.describe(self.list(), &copied, &mut manifest)?;
+            let latest = self.store(manifest)?;
+            self.rotate(1, |number| Ok(content.is_damaged(number)))?;
+            (latest, copied)
         };
         remove(&self.unfinished_list())?;
-        let is_intact = content.free((copied.unavailable == 0).then_some(latest.number))?;
-        Ok((latest, copied, is_intact))
+        self.record_conditions(&mut content)?;
+        Ok((latest, copied, content.free()?))
+    }
+
+    fn record_conditions(&self, content: &mut FolderContent<'_>) -> Result<()> {
+        self.conditions.replace(content.conditions()?);
+        self.conditions.borrow().iter().try_for_each(|condition| condition.record(self.dir))
     }
 
     /// Frees what neither the snapshot nor the backups that are to be kept need. Returns whether there was
     /// any.
-    fn make_room(&self) -> Outcome<bool> {
-        let has_dropped = self.fetched.manifest.pins > 0 && self.rotate(0)?;
+    fn make_room(&self) -> Result<bool> {
+        let before = self.dropped.borrow().len();
         remove_strays(self.dir)?;
-        Ok(FolderContent::open(self.dir)?.free_for(self.list())? || has_dropped)
+        let mut content = FolderContent::open(self.dir)?;
+        if self.fetched.manifest.pins > 0 {
+            self.rotate(0, |number| Ok(content.is_damaged(number)))?;
+            self.drop_those_without_list()?;
+        }
+        // The marks may not fit before space is freed, and the next attempt writes them again.
+        let _ = self.record_conditions(&mut content);
+        Ok(content.free_for(self.list())? || self.dropped.borrow().len() > before)
     }
 
-    /// Removes the lists of the backups that go, now that `added` are new. Returns whether there were any.
-    fn rotate(&self, added: usize) -> Result<bool> {
-        let backups = inventory::backups_in(self.dir, &self.fetched.manifest.snapshot)?;
-        let numbers = surplus(&backups, self.keep, added);
-        for number in &numbers {
-            let list = self.dir.join(BackupPart::List.name(*number));
-            remove(&list)?;
-            self.dropped.borrow_mut().push(list);
+    /// Scripts make room by deleting old lists. A backup without its list cannot be restored, so it must not
+    /// keep a new one from being made.
+    fn drop_those_without_list(&self) -> Result<()> {
+        let files = BackupFiles::of(self.dir)?;
+        let backups = inventory::backups_in(self.dir, &self.fetched.manifest.snapshot)?.into_iter();
+        backups
+            .filter(|backup| {
+                backup.owner != BackupOwner::Other && !files.has(backup.number, BackupPart::List)
+            })
+            .try_for_each(|backup| self.drop_one(backup.number))
+    }
+
+    fn drop_one(&self, number: u64) -> Result<()> {
+        drop_backup(self.dir, number).map(|list| self.dropped.borrow_mut().push(list))
+    }
+
+    /// Drops the backups that go, now that `added` are new. Before one with content goes, those that stay are
+    /// examined, and each damaged one changes the plan.
+    fn rotate(&self, added: usize, mut is_damaged: impl FnMut(u64) -> Result<bool>) -> Result<()> {
+        let mut backups = inventory::backups_in(self.dir, &self.fetched.manifest.snapshot)?;
+        backups.iter_mut().for_each(|backup| backup.is_damaged = false);
+        loop {
+            let numbers = surplus(&backups, self.keep, added);
+            let with_content = backups.iter_mut().filter(|backup| backup.lacking.is_some());
+            let (going, staying): (Vec<_>, Vec<_>) =
+                with_content.partition(|backup| numbers.contains(&backup.number));
+            let mut is_settled = true;
+            for backup in staying.into_iter().filter(|backup| !going.is_empty() && !backup.is_damaged) {
+                backup.is_damaged = is_damaged(backup.number)?;
+                is_settled &= !backup.is_damaged;
+            }
+            if is_settled {
+                return numbers.into_iter().try_for_each(|number| self.drop_one(number));
+            }
         }
-        Ok(!numbers.is_empty())
     }
 
     fn list(&self) -> &File {
@@ -201,7 +258,7 @@ impl<'a> FolderBackup<'a> {
     }
 
     fn next_number(&self) -> Result<u64> {
-        Ok(self.newest()?.map_or(1, |newest| newest.saturating_add(1)))
+        Ok(BackupFiles::of(self.dir)?.numbers().last().map_or(1, |newest| newest.saturating_add(1)))
     }
 
     fn has_any_content(&self) -> Result<bool> {
@@ -225,11 +282,16 @@ impl<'a> FolderBackup<'a> {
         Ok(Some(LatestBackup { number, manifest, not_saved: Some(why) }))
     }
 
-    fn copy(&self, mut file: &File, out: &mut dyn Write) -> Result<()> {
+    fn copy(&self, part: BackupPart, out: &mut dyn Write) -> Result<()> {
+        let file = &self.fetched.files[&part];
         let writing = || format!("writing a backup to {}", self.dir.display());
         let length = file.metadata().context(writing())?.len();
         DiskReserve::on(self.dir).take(usize::try_from(length).unwrap_or(usize::MAX))?;
-        file.rewind().and_then(|()| io::copy(&mut file, out)).map(drop).context(writing())
+        if copy_with_sha256(file, out).context(writing())? != self.fetched.manifest.sha256[&part] {
+            return Err(Error::io("the disk has returned wrong bytes: check it, and back up again")
+                .context(writing()));
+        }
+        Ok(())
     }
 
     fn store(&self, manifest: Manifest) -> Result<LatestBackup> {
@@ -237,52 +299,16 @@ impl<'a> FolderBackup<'a> {
         // What an interrupted backup left under this number must not become part of this one.
         remove_strays(self.dir)?;
         let added = write_private_with(&self.dir.join(BackupPart::List.name(number)), |out| {
-            self.copy(self.list(), out)?;
-            for (part, file) in self.fetched.files.iter().filter(|(part, _)| **part != BackupPart::List) {
-                write_private_with(&self.dir.join(part.name(number)), |out| self.copy(file, out))?;
+            self.copy(BackupPart::List, out)?;
+            for part in self.fetched.files.keys().filter(|part| **part != BackupPart::List) {
+                write_private_with(&self.dir.join(part.name(number)), |out| self.copy(*part, out))?;
             }
             write_private(&self.dir.join(BackupPart::Manifest.name(number)), &manifest.encode()?)
         });
-        added.and_then(|()| self.rotate(1)).and(remove_strays(self.dir))?;
+        // Without the temporary list, the manifest would pass for a backup that has lost its list.
+        added.inspect_err(|_| drop(drop_backup(self.dir, number)))?;
         Ok(LatestBackup { number, manifest: Some(manifest), not_saved: None })
     }
-}
-
-/// Drops the backup whose list has this name or path. The next backup with content frees its blocks.
-pub fn drop_by_name(dir: &Path, name: &str) -> Result<PathBuf> {
-    let unknown = || {
-        Error::not_found(format!(
-            "{} has no backup {name:?}: name one of its lists, such as {}",
-            dir.display(),
-            BackupPart::List.name(1)
-        ))
-    };
-    let given = Path::new(name);
-    let is_in_dir = !name.contains('/')
-        || matches!((folder_of(given).canonicalize(), dir.canonicalize()), (Ok(named), Ok(dir)) if named == dir);
-    let file = given.file_name().filter(|_| is_in_dir && BackupPart::number_of_list(given).is_some());
-    let list = dir.join(file.ok_or_else(unknown)?);
-    match std::fs::remove_file(&list) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(unknown()),
-        removed => removed.context(format!("removing {}", list.display()))?,
-    }
-    remove_strays(dir).map(|()| list)
-}
-
-/// Removes the files of backups whose list is gone.
-fn remove_strays(dir: &Path) -> Result<()> {
-    // A list must not come back after a power cut once anything of it has been deleted.
-    sync_folder(dir)?;
-    archives::each_name(dir, |name| match BackupPart::of(&name) {
-        Some((part, number)) if part != BackupPart::List => {
-            let list = dir.join(BackupPart::List.name(number));
-            match list.try_exists().context(format!("looking for {}", list.display()))? {
-                true => Ok(()),
-                false => remove(&dir.join(name)),
-            }
-        }
-        _ => Ok(()),
-    })
 }
 
 fn has_content(list: &Path) -> bool {

@@ -1,13 +1,14 @@
 //! Whose backups a folder has, and the record of those that a cluster has taken over.
 
+use super::files::BackupFiles;
 use super::manifest::{read_json, to_json, unfinished_cluster, BackupPart, ContentCoverage, Manifest};
+use super::marks::BackupMark;
 use super::retention::{BackupOwner, KeptBackup};
 use crate::cli::archives::names_in;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::Result;
 use pinfold_base::text::counted;
 use pinfold_cluster::backup::SnapshotInfo;
-use pinfold_state::transfer::BackupRotation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,44 +25,70 @@ pub struct TakeOver {
 }
 
 impl TakeOver {
-    /// Records that the cluster `by` may rotate these backups, and the folder's unfinished ones, which get the
+    /// Records that the cluster `by` may rotate the folder's backups, and its unfinished ones, which get the
     /// next numbers.
-    pub fn record(folder: &Path, by: &str, mut backups: BTreeMap<u64, Option<String>>) -> Result<()> {
+    pub fn record(folder: &Path, by: &str, open: FileOpener) -> Result<()> {
+        let all = backups_for(folder, &[], open)?.into_iter();
+        let mut backups = BTreeMap::from_iter(all.map(|backup| (backup.number, backup.cluster)));
         for _ in names_in(folder)?.iter().filter_map(|name| unfinished_cluster(name)) {
             backups.insert(backups.last_key_value().map_or(1, |(newest, _)| newest.saturating_add(1)), None);
         }
         write_private(&folder.join(TAKEN_OVER), &to_json(&TakeOver { by: by.to_owned(), backups })?)
     }
-
-    /// A record that cannot be read permits nothing.
-    fn load(folder: &Path) -> Option<TakeOver> {
-        read_json(&File::open(folder.join(TAKEN_OVER)).ok()?).ok()
-    }
 }
 
-/// The backups of a folder, oldest first, as the cluster of `snapshot` sees them. A backup without a readable
-/// manifest may be anybody's.
+/// A peer opens only regular files, whereas a command follows links.
+pub type FileOpener = fn(&Path) -> Option<File>;
+
+pub fn open_any(path: &Path) -> Option<File> {
+    File::open(path).ok()
+}
+
+/// A link may lead out of the allowed places, and a pipe never ends.
+pub fn open_regular(path: &Path) -> Option<File> {
+    path.symlink_metadata().ok()?.is_file().then(|| open_any(path))?
+}
+
+/// The backups of a folder as the cluster of `snapshot` sees them.
 pub fn backups_in(folder: &Path, snapshot: &SnapshotInfo) -> Result<Vec<KeptBackup>> {
-    let is_own_id = |id: &String| *id == snapshot.cluster || snapshot.ancestors.contains(id);
-    let taken = TakeOver::load(folder).filter(|record| is_own_id(&record.by));
-    let describe = |list: PathBuf| {
-        let (number, manifest) = (BackupPart::number_of_list(&list)?, Manifest::of_list(&list));
-        let with_content = manifest.as_ref().filter(|manifest| manifest.content == ContentCoverage::Saved);
-        let lacking = with_content.map(|manifest| manifest.unavailable);
-        let has_everybody = manifest
-            .as_ref()
-            .is_some_and(|manifest| manifest.snapshot.left_out.iter().all(|part| part.what != "private"));
-        let cluster = manifest.map(|manifest| manifest.snapshot.cluster);
-        let owner = if cluster.as_ref().is_some_and(is_own_id) {
+    let ids = snapshot.ancestors.iter().chain([&snapshot.cluster]);
+    backups_for(folder, &Vec::from_iter(ids.cloned()), open_any)
+}
+
+/// The backups of a folder, oldest first, for a cluster that has had these ids, with the damage that the last
+/// check found. A backup without a readable manifest may be anybody's, and an unreadable take-over permits
+/// nothing.
+pub fn backups_for(folder: &Path, own_ids: &[String], open: FileOpener) -> Result<Vec<KeptBackup>> {
+    let taken = open(&folder.join(TAKEN_OVER)).and_then(|file| read_json::<TakeOver>(&file).ok());
+    let taken = taken.filter(|record| own_ids.contains(&record.by));
+    let files = BackupFiles::of(folder)?;
+    let describe = |number: u64| {
+        let manifest =
+            open(&folder.join(BackupPart::Manifest.name(number))).and_then(|file| Manifest::read(&file).ok());
+        let manifest = manifest.as_ref();
+        let cluster = manifest.map(|manifest| manifest.snapshot.cluster.clone());
+        let owner = if cluster.as_ref().is_some_and(|id| own_ids.contains(id)) {
             BackupOwner::Own
         } else if taken.as_ref().is_some_and(|record| record.backups.get(&number) == Some(&cluster)) {
             BackupOwner::TakenOver
         } else {
             BackupOwner::Other
         };
-        Some(KeptBackup { number, cluster, owner, lacking, has_everybody })
+        KeptBackup {
+            number,
+            cluster,
+            taken: manifest.map(|manifest| manifest.snapshot.taken),
+            owner,
+            lacking: manifest
+                .filter(|manifest| manifest.content == ContentCoverage::Saved)
+                .map(|manifest| manifest.unavailable),
+            has_everybody: manifest
+                .is_some_and(|manifest| manifest.snapshot.left_out.iter().all(|part| part.what != "private")),
+            has_secrets: manifest.is_some_and(|manifest| manifest.sha256.contains_key(&BackupPart::Secrets)),
+            is_damaged: !files.has(number, BackupPart::List) || BackupMark::Damaged.is_on(folder, number),
+        }
     };
-    Ok(BackupRotation::of(folder)?.all().filter_map(describe).collect())
+    Ok(files.numbers().into_iter().map(describe).collect())
 }
 
 /// The lists of the backups that are never rotated, oldest first.

@@ -7,9 +7,9 @@
 //! manifest-000042.secrets.json      users, tokens, keys and the addresses of links, if they were saved
 //! ```
 //!
-//! The list is written last and removed first, so a backup exists exactly while its list does. Releases
-//! before 0.12 wrote nothing but the list.
+//! Releases before 0.12 wrote nothing but the list.
 
+use super::cid_set::CidSet;
 use data_encoding::HEXLOWER;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::text::counted;
@@ -88,8 +88,15 @@ pub struct Manifest {
     /// Checksums of the backup's other files.
     pub sha256: BTreeMap<BackupPart, String>,
     pub content: ContentCoverage,
-    /// Pins whose content no board could supply.
+    /// Pins whose content no board could supply, although the cluster may have had it.
     pub unavailable: u64,
+    /// Pins whose content the cluster never had in full.
+    #[serde(default, skip_serializing_if = "CidSet::is_empty")]
+    pub never_fetched: CidSet,
+    /// The blocks that were missing when it was saved; any other missing block has been lost since. Absent
+    /// if there were too many, and in releases before 0.23.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gaps: Option<CidSet>,
     /// It was written as a stream, in which nothing but its own files comes before the archives.
     pub streamed: bool,
     /// Its content is in the archives that the folder's backups share.
@@ -103,7 +110,7 @@ pub struct SharedContent {
     /// instead.
     snapshot_format: u32,
     /// The number of pins known never to have been complete in the folder. If more are incomplete, the folder
-    /// has lost content.
+    /// may have blocks that no stored root leads to.
     never_saved: u64,
 }
 
@@ -135,25 +142,36 @@ impl Manifest {
         to_json(&stored)
     }
 
-    /// Records that the folder has the content of all but `unavailable` pins. Returns whether that changes
-    /// anything.
-    pub fn note_shared_content(&mut self, unavailable: u64, may_be_lost: bool) -> bool {
-        let never_saved =
-            if may_be_lost { 0 } else { self.never_saved().unwrap_or(u64::MAX).min(unavailable) };
-        let shared = Some(SharedContent { snapshot_format: self.snapshot.format, never_saved });
-        let is_changed = (self.shared, self.unavailable) != (shared, unavailable);
-        (self.content, self.shared, self.unavailable) = (ContentCoverage::Saved, shared, unavailable);
-        is_changed
+    /// Records that the folder has all content but that of the unavailable and never fetched pins.
+    pub fn note_shared_content(&mut self, may_have_orphans: bool) {
+        let never_saved = match self.unavailable {
+            1.. if !may_have_orphans => {
+                self.shared.map_or(u64::MAX, |shared| shared.never_saved).min(self.incomplete())
+            }
+            _ => self.never_fetched.count(),
+        };
+        self.shared = Some(SharedContent { snapshot_format: self.snapshot.format, never_saved });
+        self.content = ContentCoverage::Saved;
     }
 
-    fn never_saved(&self) -> Option<u64> {
-        let is_in_folder = self.content == ContentCoverage::Saved && !self.streamed;
-        self.shared.map(|shared| shared.never_saved).or(is_in_folder.then_some(self.unavailable))
+    /// Whether it was saved with all content that the cluster has ever had.
+    pub fn is_complete(&self) -> bool {
+        self.content == ContentCoverage::Saved && self.unavailable == 0
     }
 
-    /// Whether the folder has lost content of this backup, given the current number of `incomplete` pins.
-    pub fn has_lost_content(&self, incomplete: u64) -> bool {
-        self.never_saved().is_some_and(|never_saved| incomplete > never_saved)
+    /// How many pins lacked blocks when it was saved.
+    pub fn incomplete(&self) -> u64 {
+        self.unavailable.saturating_add(self.never_fetched.count())
+    }
+
+    /// Whether its content belongs in the folder's index. The pieces of an unpacked stream do not.
+    pub fn has_indexed_content(&self) -> bool {
+        self.shared.is_some() || self.content == ContentCoverage::Saved && !self.streamed
+    }
+
+    /// Whether the folder may have blocks of the pins that are `incomplete` now, below a missing block.
+    pub fn may_have_orphans(&self, incomplete: u64) -> bool {
+        self.shared.is_some_and(|shared| incomplete > shared.never_saved)
     }
 
     pub fn left_out(&self) -> Vec<LeftOut> {
@@ -170,7 +188,14 @@ impl Manifest {
             }
         };
         let content = content.map(|text| LeftOut::new("content", text));
-        content.into_iter().chain(self.snapshot.left_out.iter().cloned()).collect()
+        let never_fetched = (!self.never_fetched.is_empty()).then(|| {
+            let pins = counted(self.never_fetched.count(), "pin");
+            LeftOut::new(
+                "never_fetched",
+                format!("the content of {pins}, which the cluster has never fetched"),
+            )
+        });
+        content.into_iter().chain(never_fetched).chain(self.snapshot.left_out.iter().cloned()).collect()
     }
 }
 
@@ -189,12 +214,18 @@ pub fn read_json<T: DeserializeOwned>(mut file: &File) -> Result<T> {
 }
 
 /// Reads a file from its start, and rewinds it.
-pub fn sha256(mut file: &File) -> io::Result<String> {
+pub fn sha256(file: &File) -> io::Result<String> {
+    copy_with_sha256(file, &mut io::sink())
+}
+
+/// As [`sha256`], and passes on the bytes that it hashes.
+pub fn copy_with_sha256(mut file: &File, out: &mut dyn io::Write) -> io::Result<String> {
     file.rewind()?;
     let mut reader = BufReader::new(file);
     let mut hash = Sha256::new();
     while let piece @ [_, ..] = reader.fill_buf()? {
         hash.update(piece);
+        out.write_all(piece)?;
         let length = piece.len();
         reader.consume(length);
     }

@@ -1,5 +1,6 @@
 //! Reads a backup of any release from a folder or a stream, for `restore` and `backup --verify`.
 
+use super::audit;
 use super::list::PinList;
 use super::manifest::{read_json, sha256, BackupPart, ContentCoverage, Manifest};
 use super::pack::{self, is_pack, Pack};
@@ -11,6 +12,7 @@ use crate::cli::archives::{names_in, pin_files, ArchiveName, FOLDER};
 use crate::cli::failure::Outcome;
 use crate::cli::text::plain;
 use cid::Cid;
+use pinfold_base::durable::folder_of;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_cluster::backup::SavedSecrets;
 use pinfold_state::transfer::BackupRotation;
@@ -86,7 +88,7 @@ fn reading(path: &Path) -> String {
 /// The folder of a backup, and its list. `from` is either.
 pub fn locate(from: &Path) -> Result<(&Path, PathBuf)> {
     if !fs::metadata(from).context(reading(from))?.is_dir() {
-        return Ok((from.parent().unwrap_or(Path::new("")), from.to_owned()));
+        return Ok((folder_of(from), from.to_owned()));
     }
     let none = || {
         Error::not_found(format!(
@@ -107,17 +109,12 @@ fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBac
         .into_iter()
         .zip(number.iter().cycle())
     {
-        let path = folder.join(part.name(*number));
-        match File::open(&path) {
-            Ok(file) => _ = files.insert(part, file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(Error::from_io(reading(&path), &error).into()),
-        }
+        files.extend(audit::open(folder, part, *number)?.map(|file| (part, file)));
     }
     let mut saved = SavedBackup::of(files, number.unwrap_or_default())?;
     let place = folder.join(FOLDER);
     let mut names = Vec::new();
-    if place.exists() {
+    if place.try_exists().context(reading(&place))? {
         names = names_in(&place)?;
     } else {
         saved.lone_list = Some(list);
@@ -313,6 +310,11 @@ impl SavedBackup {
             0 => self.entries.as_ref(),
             _ => Some(&self.list.file).filter(|_| self.list.has_tree),
         }
+    }
+
+    /// Whether the cluster never had all of a pin's content, so that the backup is complete without it.
+    pub fn was_never_fetched(&self, pin: &Cid) -> bool {
+        self.manifest.as_ref().is_some_and(|manifest| manifest.never_fetched.contains(&pin.to_bytes()))
     }
 
     /// Whether every pin should have an archive.

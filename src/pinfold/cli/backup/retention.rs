@@ -3,6 +3,7 @@
 //! A cluster rotates only its own backups. Its newest ones stay, and beyond their number its newest complete
 //! one and its newest with content, so that runs which fail or save less never cost the last good backup.
 
+use pinfold_base::clock::Timestamp;
 use std::cmp::Reverse;
 
 /// How many of its newest backups a cluster keeps.
@@ -29,31 +30,61 @@ pub struct KeptBackup {
     pub number: u64,
     /// `None` without a readable manifest.
     pub cluster: Option<String>,
+    pub taken: Option<Timestamp>,
     pub owner: BackupOwner,
-    /// How many pins lack content; `None` if it has no content at all.
+    /// How many pins were unavailable when it was saved; `None` if it has no content at all.
     pub lacking: Option<u64>,
     /// Whether its maker could see the private folders too.
     pub has_everybody: bool,
+    pub has_secrets: bool,
+    /// Whether it has lost something since it was saved, or cannot be read.
+    pub is_damaged: bool,
 }
 
-/// The newest of the backups that lack the least content. With a pin that nobody provides, none is complete.
+/// How good a backup is by one measure, lower being worse; `None` if it does not qualify.
+type Rank = Option<(Reverse<u64>, u64)>;
+
+impl KeptBackup {
+    /// While the cluster lists a lost file, no backup is complete, and the one that lacks least is the best.
+    fn completeness(&self) -> Rank {
+        Some((Reverse(self.lacking?), self.number))
+    }
+}
+
+/// The newest of the intact backups that lack the least content.
 pub fn most_complete<'b>(backups: impl Iterator<Item = &'b KeptBackup>) -> Option<u64> {
-    let ranks = backups.filter_map(|backup| Some((Reverse(backup.lacking?), backup.number)));
-    ranks.max().map(|(_, number)| number)
+    backups
+        .filter(|backup| !backup.is_damaged)
+        .filter_map(KeptBackup::completeness)
+        .max()
+        .map(|(_, number)| number)
 }
 
-/// The backups that stay however old they are. Those that were taken over count until the cluster has content
-/// of its own there.
-fn last_good(backups: &[KeptBackup]) -> [Option<u64>; 3] {
-    let with_content =
-        |owner| backups.iter().filter(move |backup| backup.owner == owner && backup.lacking.is_some());
-    let has_own = with_content(BackupOwner::Own).next().is_some();
-    let candidates = with_content(if has_own { BackupOwner::Own } else { BackupOwner::TakenOver });
-    [
-        candidates.clone().next_back().map(|backup| backup.number),
-        most_complete(candidates.clone()),
-        most_complete(candidates.filter(|backup| backup.has_everybody)),
-    ]
+/// The backups that stay however old they are: by each measure the best intact one, and any better one that is
+/// damaged, since its disk may recover. Those that were taken over count until the cluster has content of its
+/// own there.
+fn last_good(backups: &[KeptBackup]) -> Vec<u64> {
+    let has_own = most_complete(backups.iter().filter(|backup| backup.owner == BackupOwner::Own)).is_some();
+    let measures: [fn(&KeptBackup) -> Rank; 4] = [
+        |backup| backup.lacking.map(|_| (Reverse(0), backup.number)),
+        KeptBackup::completeness,
+        |backup| backup.completeness().filter(|_| backup.has_everybody),
+        |backup| backup.completeness().filter(|_| backup.has_secrets),
+    ];
+    let mut good = Vec::new();
+    for owner in [BackupOwner::Own].into_iter().chain((!has_own).then_some(BackupOwner::TakenOver)) {
+        let candidates = || backups.iter().filter(|backup| backup.owner == owner);
+        for rank in measures {
+            let best_intact = candidates().filter(|backup| !backup.is_damaged).filter_map(rank).max();
+            good.extend(
+                candidates()
+                    .filter_map(rank)
+                    .filter(|rank| Some(*rank) >= best_intact)
+                    .map(|(_, number)| number),
+            );
+        }
+    }
+    good
 }
 
 /// The backups beyond the number to keep: those that stay as the last good ones, and the rest.
@@ -62,7 +93,7 @@ fn beyond(backups: &[KeptBackup], keep: Keep) -> (Vec<u64>, Vec<u64>) {
     let rotated = backups.iter().filter(|backup| backup.owner != BackupOwner::Other);
     let older = rotated.clone().take(rotated.count().saturating_sub(count.max(1)));
     let good = last_good(backups);
-    older.map(|backup| backup.number).partition(|number| good.contains(&Some(*number)))
+    older.map(|backup| backup.number).partition(|number| good.contains(number))
 }
 
 /// The numbers of the backups that go. `backups` are sorted, oldest first, and the last `added` are new.
@@ -85,7 +116,8 @@ mod tests {
     use testkit::dice::Dice;
 
     /// One letter for each backup, numbered from 1: `c`omplete, `p`artial, `w`orse, `l`ist only, or complete
-    /// but `f`iltered. `t` is complete and taken over, and `C` another cluster's.
+    /// but `f`iltered, without `s`ecrets or `d`amaged. `t` is complete and taken over, and `C` another
+    /// cluster's.
     fn folder(letters: &str) -> Vec<KeptBackup> {
         (1..).zip(letters.chars()).map(|(number, letter)| backup(number, letter)).collect()
     }
@@ -102,7 +134,16 @@ mod tests {
             't' => BackupOwner::TakenOver,
             _ => BackupOwner::Own,
         };
-        KeptBackup { number, cluster: None, owner, lacking, has_everybody: letter != 'f' }
+        KeptBackup {
+            number,
+            cluster: None,
+            taken: None,
+            owner,
+            lacking,
+            has_everybody: letter != 'f',
+            has_secrets: !"fs".contains(letter),
+            is_damaged: letter == 'd',
+        }
     }
 
     #[test]
@@ -115,6 +156,11 @@ mod tests {
             ("ppp", Keep::Exactly(1), &[1, 2]),
             ("ppww", Keep::Exactly(1), &[1, 3]),
             ("ccff", Keep::Exactly(1), &[1, 3]),
+            ("ccss", Keep::Exactly(1), &[1, 3]),
+            ("ccdpp", Keep::Exactly(1), &[1, 4]),
+            ("ddll", Keep::Exactly(1), &[3]),
+            ("cdc", Keep::Exactly(1), &[1, 2]),
+            ("tdl", Keep::Exactly(1), &[]),
             ("ttl", Keep::Exactly(1), &[1]),
             ("ctl", Keep::Exactly(1), &[2]),
             ("CCcCcc", Keep::Exactly(2), &[3]),

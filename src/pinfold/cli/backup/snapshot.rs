@@ -1,6 +1,7 @@
 //! Fetches a snapshot from the peer into temporary files, so that the peer need not hold it while content is
 //! copied.
 
+use super::cid_set::CidSet;
 use super::manifest::{sha256, to_json, BackupPart, ContentCoverage, Manifest};
 use super::space::DiskReserve;
 use crate::cli::client::stream::StreamedResponse;
@@ -104,6 +105,8 @@ impl IncomingSnapshot {
             sha256: BTreeMap::new(),
             content: ContentCoverage::None,
             unavailable: 0,
+            never_fetched: CidSet::default(),
+            gaps: None,
             streamed: false,
             shared: None,
         };

@@ -23,11 +23,12 @@ impl BackupBlocks for &[u8] {}
 pub struct PastBadSectors<F> {
     file: F,
     bad_sectors: u32,
+    has_skipped: bool,
 }
 
 impl<F: Read + Seek> PastBadSectors<F> {
     pub fn of(file: F) -> Self {
-        PastBadSectors { file, bad_sectors: 0 }
+        PastBadSectors { file, bad_sectors: 0, has_skipped: false }
     }
 
     /// Reads no further than the end of a sector, after a longer read has failed.
@@ -37,6 +38,7 @@ impl<F: Read + Seek> PastBadSectors<F> {
         match self.file.read(&mut buffer[..length]) {
             Err(error) if is_bad_sector(&error) && self.bad_sectors < MAX_BAD_SECTORS => {
                 self.bad_sectors += 1;
+                self.has_skipped = true;
                 let end = self.file.seek(SeekFrom::End(0))?.clamp(at, at + length as u64);
                 self.file.seek(SeekFrom::Start(end))?;
                 buffer[..length].fill(0);
@@ -73,6 +75,11 @@ pub struct ArchiveFile {
 impl ArchiveFile {
     pub fn at(path: PathBuf) -> ArchiveFile {
         ArchiveFile { path, file: None, has_failed: false }
+    }
+
+    /// Whether any part could not be read, and so is not known to be damaged.
+    pub fn had_errors(&self) -> bool {
+        self.has_failed || self.file.as_ref().is_some_and(|file| file.has_skipped)
     }
 
     /// Fails if reading ended with an error, since the unread part may well be intact.

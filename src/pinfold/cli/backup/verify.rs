@@ -1,15 +1,16 @@
 //! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It
-//! only marks the damaged archives, so that the next backup repairs them.
+//! only marks what is damaged, so that the next backup repairs it and the page shows it.
 
+use super::audit::{BackupCondition, FolderAudit};
 use super::checked::VerifiedSource;
 use super::damage::DamageReport;
 use super::list::{pins, PinList};
-use super::manifest::Manifest;
+use super::manifest::{BackupPart, Manifest};
 use super::reading::{self, BackupVisitor, SavedBackup};
 use super::source::BackupBlocks;
-use super::tell_left_out;
+use super::{tell_left_out, STANDARD_STREAM};
+use crate::cli::archives::lock::FolderLock;
 use crate::cli::archives::store::ArchiveStore;
-use crate::cli::archives::survey::Survey;
 use crate::cli::archives::ArchiveName;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::humanize;
@@ -17,13 +18,47 @@ use crate::cli::output::{Encoding, Output};
 use crate::cli::progress::{Progress, Unit};
 use crate::cli::text::plain;
 use cid::Cid;
-use pinfold_base::error::{Context as _, Error};
+use pinfold_base::durable::folder_of;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::text::counted;
 use pinfold_state::PinMode;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
+use std::path::Path;
 
-struct BackupVerifier {
+/// The backups of a folder that are checked.
+struct FolderScope<'a> {
+    folder: &'a Path,
+    /// `None` for all of them.
+    only: Option<u64>,
+}
+
+impl FolderScope<'_> {
+    /// `None` for a stream, and for a list that is not one of a folder's backups.
+    fn of(from: &str) -> Result<Option<FolderScope<'_>>> {
+        let path = Path::new(from);
+        Ok(if from == STANDARD_STREAM {
+            None
+        } else if path.metadata().context(format!("reading {from}"))?.is_dir() {
+            Some(FolderScope { folder: path, only: None })
+        } else {
+            BackupPart::number_of_list(path)
+                .map(|number| FolderScope { folder: folder_of(path), only: Some(number) })
+        })
+    }
+
+    fn examine(&self, audit: &mut FolderAudit, store: &ArchiveStore) -> Result<Vec<BackupCondition>> {
+        match self.only {
+            Some(number) => Ok(vec![audit.condition(store, number).clone()]),
+            None => audit.all(store),
+        }
+    }
+}
+
+struct BackupVerifier<'a> {
+    scope: Option<&'a FolderScope<'a>>,
+    conditions: Option<Vec<BackupCondition>>,
     progress: Progress,
     findings: DamageReport,
     /// The names of files with damage, whether or not a block is lost by it.
@@ -34,21 +69,37 @@ struct BackupVerifier {
 }
 
 pub fn run(from: &str, out: &mut Output) -> Outcome {
+    let scope = FolderScope::of(from)?;
+    let _lock = scope.as_ref().and_then(|scope| FolderLock::shared(scope.folder));
     let progress = Progress::start("verifying", Unit::Bytes, 0);
     let mut checking = BackupVerifier {
+        scope: scope.as_ref(),
+        conditions: None,
         progress,
         findings: DamageReport::default(),
         damaged: BTreeSet::new(),
         unmarked: None,
         bytes: 0,
     };
-    let mut saved = reading::read(from, &mut checking)?;
-    let BackupVerifier { progress, findings, damaged, unmarked, bytes } = checking;
+    let saved = reading::read(from, &mut checking);
+    let BackupVerifier { progress, findings, damaged, mut unmarked, bytes, conditions, .. } = checking;
     drop(progress);
+    // If the newest backup cannot be read, the state of the others matters all the more.
+    let mut backups = Vec::new();
+    if let Some(scope) = &scope {
+        let examine =
+            || scope.examine(&mut FolderAudit::default(), &ArchiveStore::for_reading(scope.folder)?);
+        backups = conditions.map_or_else(examine, Ok)?;
+        for backup in &backups {
+            backup.tell(scope.folder)?;
+            unmarked = unmarked.or(backup.record(scope.folder).err().filter(|_| backup.is_damaged()));
+        }
+    }
+    let mut saved = saved?;
     let mut lost = 0;
     for pin in pins(&saved.list.file).filter(|_| saved.has_content()) {
         let pin = pin?;
-        if !findings.covers(&pin) {
+        if !findings.covers(&pin) && !saved.was_never_fetched(&pin.cid) {
             lost += 1;
             writeln!(io::stderr(), "{}", findings.verdict(&pin))?;
         }
@@ -63,7 +114,9 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
     }
     let left_out = saved.manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
     tell_left_out(&left_out)?;
-    let is_whole = lost == 0 && saved.problems.is_empty();
+    let damaged_backups = backups.iter().filter(|backup| backup.is_damaged()).count();
+    let has_problems = lost > 0 || !saved.problems.is_empty();
+    let is_whole = !has_problems && damaged_backups == 0;
     let count = saved.list.count();
     match out.encoding {
         Encoding::Json => out.json(&json!({
@@ -77,9 +130,14 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
             "secrets": saved.secrets.is_some(),
             "taken": saved.manifest.as_ref().map(|manifest| manifest.snapshot.taken),
             "left_out": left_out,
+            "backups": backups,
         }))?,
-        Encoding::Text if !is_whole => out.text(&format!(
+        Encoding::Text if has_problems => out.text(&format!(
             "the backup is not whole ({lost} of {count} pins lack content): back up again to mend it\n"
+        ))?,
+        Encoding::Text if !is_whole => out.text(&format!(
+            "{damaged_backups} of {} cannot be restored in full\n",
+            counted(backups.len(), "backup")
         ))?,
         Encoding::Text if saved.has_content() => out.text(&format!(
             "the backup is whole: {count} pins with their content ({})\n",
@@ -91,7 +149,7 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
     is_whole.then_some(()).ok_or(Failure::Found)
 }
 
-impl BackupVisitor for BackupVerifier {
+impl BackupVisitor for BackupVerifier<'_> {
     fn begin(&mut self, _: &SavedBackup) -> Outcome {
         Ok(())
     }
@@ -130,11 +188,16 @@ impl BackupVisitor for BackupVerifier {
         for archive in Vec::from_iter(store.index.archives().keys().copied()) {
             store.check(archive, &self.progress.counter())?;
         }
-        self.damaged.extend(store.damaged().map(|archive| archive.to_string()));
-        self.unmarked = store.damaged().try_for_each(|archive| store.distrust(archive)).err();
-        let mut survey = Survey { findings: std::mem::take(&mut self.findings), ..Survey::default() };
-        survey.examine_list(&store.index, &list.file)?;
-        (self.findings, self.bytes) = (survey.findings, self.bytes + survey.bytes);
+        // Damage that a backup has already worked around shows in the backups that it affects.
+        let new_damage = || store.damaged().filter(|archive| !store.known_damage.contains(archive));
+        self.damaged.extend(new_damage().map(|archive| archive.to_string()));
+        self.unmarked = new_damage().try_for_each(|archive| store.distrust(archive)).err();
+        let mut audit = FolderAudit::default();
+        audit.survey.findings = std::mem::take(&mut self.findings);
+        audit.survey.examine_list(&store.index, &list.file)?;
+        self.bytes += audit.survey.bytes;
+        self.conditions = self.scope.map(|scope| scope.examine(&mut audit, store)).transpose()?;
+        self.findings = audit.survey.findings;
         Ok(())
     }
 

@@ -13,7 +13,7 @@ mod folder;
 mod places;
 pub(crate) mod reports;
 
-use crate::cli::backup::inventory::TakeOver;
+use crate::cli::backup::inventory::{open_regular, TakeOver};
 use crate::cli::backup_listing;
 use async_trait::async_trait;
 use child::JobCommand;
@@ -23,7 +23,7 @@ use pinfold_cluster::backup_jobs::{
     RestoreSummary, SharedProgress, TreeVisitor,
 };
 use pinfold_config::{Config, PeerFolder};
-use pinfold_state::backup_schedule::ScheduleRecord;
+use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
 use pinfold_state::transfer::BackupRotation;
 use pinfold_state::tree::Viewer;
 use places::AllowedPlaces;
@@ -63,10 +63,11 @@ impl BackupRunner for ChildRunner {
     }
 
     fn take_over(&self, folder: &str, by: &str) -> Result<()> {
-        let folder = self.0.open(folder)?;
-        let listed = backup_listing::backups_in(&folder.handle())?.into_iter();
-        let backups = listed.map(|mut backup| (backup.number, backup.clusters.pop())).collect();
-        TakeOver::record(&folder.handle(), by, backups)
+        TakeOver::record(&self.0.open(folder)?.handle(), by, open_regular)
+    }
+
+    fn findings(&self, folder: &str, marker: u64, own_ids: &[String]) -> Result<BackupFindings> {
+        backup_listing::findings(&self.0.open_marked(folder, marker)?.handle(), own_ids)
     }
 
     fn check_marker(&self, folder: &str, marker: u64) -> Result<()> {

@@ -110,7 +110,10 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
             counted(affected_files.len(), "file")
         )));
     }
-    if !output.status.success() && damaged == 0 {
+    if output.status.code() == Some(1) {
+        return Err(Error::corrupt("the newest backup is damaged: check the backup disk, or use another"));
+    }
+    if !output.status.success() {
         return Err(output.failure());
     }
     Ok(BackupTotals { new_bytes: bytes, verified_bytes: scrubbed, damaged, free_bytes: folder.free_bytes() })

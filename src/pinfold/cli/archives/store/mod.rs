@@ -7,7 +7,9 @@
 //! | `walk` | following links in the index |
 //! | `scan` | indexing and verifying archives |
 //! | `writer` | adding and deleting archives |
+//! | `expected` | noticing that an archive has vanished |
 
+mod expected;
 mod index;
 mod name;
 mod page;
@@ -34,6 +36,7 @@ use pinfold_base::spill;
 use pinfold_ipfs::unixfs::{hash, links_of};
 use pinfold_ipfs::{car, Block};
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -57,6 +60,14 @@ pub struct ArchiveStore {
     loaded_blocks: BlockId,
     /// Whether the store has adopted the blocks of an interrupted run.
     pub has_resumed: bool,
+    /// Whether the folder has archives of a release before 0.21, which only a backup adopts.
+    pub has_unindexed_archives: bool,
+    /// Archives that have gone since the last run.
+    pub vanished: Vec<ArchiveId>,
+    /// Archives that an earlier run has found damaged, and has not relied on.
+    pub known_damage: BTreeSet<ArchiveId>,
+    /// Other archives in which reads have failed.
+    pub newly_unreadable: BTreeSet<ArchiveId>,
     last: Option<ArchiveId>,
     writer: Option<ArchiveWriter>,
     replaced: Vec<ArchiveId>,
@@ -79,31 +90,37 @@ pub fn remove(path: &Path) -> Result<()> {
     }
 }
 
+fn exists(path: &Path) -> Result<bool> {
+    path.try_exists().context(format!("looking for {}", path.display()))
+}
+
 /// The archives that the names in a folder stand for, without `suffix`. Sorted.
 fn archives_in(folder: &Path, suffix: &str) -> Result<Vec<ArchiveId>> {
     let mut archives = Vec::new();
-    each_name(folder, |name| {
-        archives.extend(name.strip_suffix(suffix).and_then(ArchiveId::of));
-        Ok(())
-    })?;
+    if exists(folder)? {
+        each_name(folder, |name| {
+            archives.extend(name.strip_suffix(suffix).and_then(ArchiveId::of));
+            Ok(())
+        })?;
+    }
     archives.sort_unstable();
     Ok(archives)
+}
+
+fn is_older_archive(name: &str) -> bool {
+    is_pack(name) || matches!(ArchiveName::of(name), Some(ArchiveName::Whole(_) | ArchiveName::Partial(_)))
 }
 
 /// Adopts the archives that an interrupted run and earlier releases have written. Those releases delete an
 /// archive with the last list that names its pin, so it has to be renamed before another pin may depend on
 /// it.
 fn adopt(content: &Path) -> Result<()> {
-    let is_archive = |name: &str| {
-        is_pack(name)
-            || matches!(ArchiveName::of(name), Some(ArchiveName::Whole(_) | ArchiveName::Partial(_)))
-    };
     let mut last = archives_in(content, "")?.pop();
     each_name(content, |name| {
         let path = content.join(&name);
-        let is_unfinished =
-            name == writer::UNFINISHED || name.split_once(".tmp.").is_some_and(|(stem, _)| is_archive(stem));
-        if is_archive(&name) || is_unfinished && writer::recover(&path)? {
+        let is_unfinished = name == writer::UNFINISHED
+            || name.split_once(".tmp.").is_some_and(|(stem, _)| is_older_archive(stem));
+        if is_older_archive(&name) || is_unfinished && writer::recover(&path)? {
             let id = last.insert(ArchiveId::after(last)?);
             fs::rename(&path, content.join(id.to_string()))
                 .context(format!("renaming {}", path.display()))?;
@@ -128,7 +145,16 @@ impl ArchiveStore {
     /// Changes nothing in the folder. What its index lacks is indexed in a temporary file.
     pub fn for_reading(folder: &Path) -> Result<ArchiveStore> {
         choose_temporary_folder(folder, [&std::env::temp_dir(), folder]);
-        ArchiveStore::open(folder, false, &[])
+        // A restore needs nothing of the index.
+        let suspects = archives_in(&folder.join(INDEX), SUSPECT).unwrap_or_default();
+        let (mut store, content) = (ArchiveStore::open(folder, false, &suspects)?, folder.join(FOLDER));
+        if exists(&content)? {
+            each_name(&content, |name| {
+                store.has_unindexed_archives |= is_older_archive(&name);
+                Ok(())
+            })?;
+        }
+        Ok(store)
     }
 
     /// The caller must hold the folder's lock.
@@ -137,14 +163,16 @@ impl ArchiveStore {
         make_subfolder(&content)?;
         make_subfolder(&index)?;
         choose_temporary_folder(folder, [folder, &std::env::temp_dir()]);
-        let has_resumed = content.join(writer::UNFINISHED).exists();
+        let has_resumed = exists(&content.join(writer::UNFINISHED))?;
+        let mut vanished = expected::load(folder);
         adopt(&content)?;
         remove(&folder.join(INVENTORY))?;
         let suspects = archives_in(&index, SUSPECT)?;
         let store = ArchiveStore::open(folder, true, &suspects)?;
         store.index.sync()?;
         suspects.into_iter().try_for_each(|id| remove(&store.suspect_path(id)))?;
-        Ok(ArchiveStore { has_resumed, ..store })
+        vanished.retain(|id| !store.index.archives().contains_key(id));
+        Ok(ArchiveStore { has_resumed, vanished, ..store })
     }
 
     fn open(folder: &Path, is_writable: bool, suspects: &[ArchiveId]) -> Result<ArchiveStore> {
@@ -156,11 +184,16 @@ impl ArchiveStore {
             loaded_blocks: index.next_block(),
             index,
             has_resumed: false,
+            has_unindexed_archives: false,
+            vanished: Vec::new(),
+            known_damage: BTreeSet::new(),
+            newly_unreadable: BTreeSet::new(),
             last: archives.last().copied(),
             writer: None,
             replaced: Vec::new(),
             reading: RefCell::default(),
         };
+        store.known_damage = store.damaged().collect();
         let (mut unknown, mut bytes) = (Vec::new(), 0);
         for id in archives {
             let size = store.path(id).metadata().ok().map(|file| file.len());
@@ -196,7 +229,7 @@ impl ArchiveStore {
 
     /// Makes the next backup re-read an archive, whatever the index says about it.
     pub fn distrust(&self, id: ArchiveId) -> Result<()> {
-        match self.folder.join(INDEX).exists() {
+        match exists(&self.folder.join(INDEX))? {
             true => write_private(&self.suspect_path(id), &[]),
             false => Ok(()),
         }
@@ -225,7 +258,8 @@ impl ArchiveStore {
         Ok(None)
     }
 
-    fn read_copy(&self, block: BlockId) -> Result<Option<Block>> {
+    /// Reads this very copy of a block; `None` unless it is intact.
+    pub fn read_copy(&self, block: BlockId) -> Result<Option<Block>> {
         let (page, position) = self.index.locate(block)?;
         let mut reading = self.reading.borrow_mut();
         if reading.as_ref().is_none_or(|(open, _)| *open != page.archive) {
@@ -249,6 +283,8 @@ impl ArchiveStore {
     /// Commits, and drops deleted archives from the index once that is worth rewriting it.
     pub fn close(mut self) -> Result<()> {
         self.commit()?;
-        self.index.compact(free_space(&self.folder) / 2)
+        let archives = Vec::from_iter(self.index.archives().keys().copied());
+        self.index.compact(free_space(&self.folder) / 2)?;
+        expected::save(&self.folder, &archives)
     }
 }

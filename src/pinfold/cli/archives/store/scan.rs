@@ -47,7 +47,7 @@ impl ArchiveScan {
     }
 
     fn is_damaged(&self) -> bool {
-        !self.has_header || self.blocks.has_skipped() || self.file.check().is_err()
+        !self.has_header || self.blocks.has_skipped() || self.file.had_errors()
     }
 }
 
@@ -71,7 +71,13 @@ impl ArchiveStore {
         if self.is_writable {
             scan.file.check()?;
         }
-        let size = path.metadata().map_or(0, |file| file.len());
+        if scan.file.had_errors() && !self.known_damage.contains(&id) {
+            self.newly_unreadable.insert(id);
+        }
+        let size = match path.metadata() {
+            Err(_) if !self.is_writable => 0,
+            file => file.context(format!("reading {}", path.display()))?.len(),
+        };
         let is_damaged = known.is_some_and(|end| !end.is_damaged) || scan.is_damaged();
         self.index.append(&page.finish(Some(ArchiveEnd { size, is_damaged })))
     }

@@ -53,6 +53,8 @@ pub struct DagWalk {
 impl DagWalk {
     pub fn start(&mut self, root: &Cid) {
         (self.roots, self.missing) = (stored_links(vec![*root]), 0);
+        // An error may have ended the last walk.
+        self.stack.clear();
     }
 
     /// Makes later walks revisit incomplete blocks. Call it after adding blocks.

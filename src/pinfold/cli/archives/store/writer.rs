@@ -33,6 +33,10 @@ pub(super) fn recover(path: &Path) -> Result<bool> {
     while scan.next()?.is_some() && !scan.blocks.has_skipped() {
         end = scan.blocks.last_section().end;
     }
+    // What could not be read may be intact, and is read again when the archive is indexed.
+    if scan.file.had_errors() {
+        end = path.metadata().context(format!("reading {}", path.display()))?.len();
+    }
     if end == 0 {
         return remove(path).map(|()| false);
     }
@@ -103,6 +107,9 @@ impl ArchiveStore {
         }
         // Close the cached file, or deleting it would not free its space.
         self.reading.take();
+        if !self.replaced.is_empty() {
+            super::expected::forget(&self.folder)?;
+        }
         std::mem::take(&mut self.replaced).into_iter().try_for_each(|id| remove(&self.path(id)))
     }
 

@@ -1,0 +1,57 @@
+//! Sorts the pins that a backup could not copy into those that the cluster has never fetched, which fail no
+//! backup, and the unavailable ones.
+
+use super::{BlockSource, CopySummary};
+use crate::cli::backup::list::ListedContent;
+use crate::cli::failure::Outcome;
+use crate::cli::progress::Progress;
+use crate::cli::text::plain;
+use pinfold_cluster::backup::MAX_BLOCKS;
+use std::io::{self, Write as _};
+
+pub(super) struct LackingPins<'a> {
+    source: &'a dyn BlockSource,
+    progress: &'a Progress,
+    /// The pins that the cluster has not been asked about yet, each with the reason why it is lacking.
+    waiting: Vec<(ListedContent, String)>,
+}
+
+impl<'a> LackingPins<'a> {
+    pub fn new(source: &'a dyn BlockSource, progress: &'a Progress) -> LackingPins<'a> {
+        LackingPins { source, progress, waiting: Vec::new() }
+    }
+
+    /// Adds a pin that lacks `missing` blocks.
+    pub fn add(
+        &mut self,
+        pin: ListedContent,
+        missing: usize,
+        refusal: Option<String>,
+        copied: &mut CopySummary,
+    ) -> Outcome {
+        let why = refusal.unwrap_or_else(|| format!("no board within reach has {missing} of its blocks"));
+        self.waiting.push((pin, why));
+        if self.waiting.len() == MAX_BLOCKS {
+            self.flush(copied)?;
+        }
+        Ok(())
+    }
+
+    /// Counts the pins, and names the unavailable ones on standard error.
+    pub fn flush(&mut self, copied: &mut CopySummary) -> Outcome {
+        if self.waiting.is_empty() {
+            return Ok(());
+        }
+        let never_fetched =
+            self.source.never_fetched(&Vec::from_iter(self.waiting.iter().map(|(pin, _)| pin.cid)))?;
+        for (pin, why) in self.waiting.drain(..) {
+            if !(never_fetched.contains(&pin.cid) && copied.never_fetched.try_insert(&pin.cid.to_bytes())) {
+                copied.unavailable += 1;
+                self.progress.print(|| {
+                    writeln!(io::stderr(), "not in the backup: {}: {}", pin.label(), plain(&why))
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
