@@ -6,6 +6,8 @@
 //! between architectures, numbers beyond 32 bits, clocks and mutexes. `cross/build` builds the executables;
 //! see `support/foreign.rs`.
 
+#![allow(clippy::disallowed_methods)]
+
 mod support;
 
 use data_encoding::BASE64_NOPAD;

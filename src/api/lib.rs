@@ -25,6 +25,8 @@
 //! # Tasks
 //! One for each listener and each connection, and one for each resumable upload.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 mod certificate;
 mod compat;
 mod control;

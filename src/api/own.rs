@@ -13,6 +13,7 @@ use hyper::{Method, Request, StatusCode};
 use pinfold_base::advice::command;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::lookup::hint;
 use pinfold_base::password::{Password, PREFIX};
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
@@ -51,7 +52,7 @@ impl FolderApi {
                 "api.restapi.http_listen_multiaddress contains no TCP address or Unix socket",
             ));
         }
-        let socket = folder.api_socket().filter(|path| path.exists());
+        let socket = folder.api_socket().filter(|path| hint::exists(path));
         Ok(FolderApi {
             socket: socket.map(|path| endpoint(Address::Unix(path), false)),
             endpoints,

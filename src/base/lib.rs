@@ -9,6 +9,7 @@
 //! | [`types`] | what server, command line and peers exchange as JSON |
 //! | [`input`] | one parser for each kind of user input, shared by all interfaces |
 //! | [`durable`] | files and folders that survive a power failure |
+//! | [`lookup`] | whether a file is there, missing or out of reach |
 //! | [`tls`], [`web`], [`password`], [`random`] | certificates; third-party web servers; password hashes; random bytes |
 //! | [`snap`] | what differs inside the snap |
 //! | [`planted`] | deliberate bugs, which the tests must find |
@@ -20,6 +21,8 @@
 //! # Tasks
 //! The threads of the event loop and of the blocking pool, which start on first use.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod advice;
 pub mod boot;
 pub mod budget;
@@ -28,6 +31,7 @@ pub mod durable;
 pub mod error;
 pub mod input;
 pub mod log;
+pub mod lookup;
 pub mod meter;
 pub mod password;
 pub mod planted;

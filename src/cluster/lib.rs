@@ -32,6 +32,8 @@
 //! # Tasks
 //! Each service starts its own [workers](pinfold_base::worker), which `pinfold health workers` lists.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod accounts;
 mod audit;
 pub mod backup;
@@ -108,6 +110,7 @@ use accounts::secrets::SecretService;
 use accounts::Accounts;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_base::error::Result;
 use pinfold_base::worker::Workers;
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::Rpc;
@@ -167,7 +170,7 @@ struct Services {
 
 impl Cluster {
     /// Starts answering the other peers, and starts the workers.
-    pub fn start(parts: ClusterParts) -> Cluster {
+    pub fn start(parts: ClusterParts) -> Result<Cluster> {
         pinfold_base::spill::use_folder(pinfold_base::durable::folder_of(&parts.settings.drained_file));
         let local = LocalPeer::new(parts);
         let metrics = MetricsService::new(&local);
@@ -175,7 +178,7 @@ impl Cluster {
         let recovery = RecoveryService::new(&local, &naming);
         let secrets = SecretService::new(&local);
         let network = PublicNetwork::new(&local, &metrics);
-        let placement = PlacementService::new(&local, &metrics);
+        let placement = PlacementService::new(&local, &metrics)?;
         let pins = PinService::new(&local, &metrics, &network, &placement);
         let files = FileService::new(&local, &metrics, &network, &placement, &pins);
         let accounts = AccountService::new(&local, &secrets, &files);
@@ -213,7 +216,7 @@ impl Cluster {
             publishing.start(),
         ];
         let tasks = Mutex::new(tasks.into_iter().flatten().collect());
-        Cluster(Arc::new(Services {
+        Ok(Cluster(Arc::new(Services {
             local,
             metrics,
             naming,
@@ -231,7 +234,7 @@ impl Cluster {
             backup_jobs,
             events,
             tasks,
-        }))
+        })))
     }
 
     /// Stops the workers; calls in flight run until they finish or time out.

@@ -24,6 +24,7 @@ use pinfold_base::durable::write_private;
 use pinfold_base::durable::FileLock;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::unquoted;
+use pinfold_base::lookup;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -220,7 +221,7 @@ impl std::fmt::Debug for UndoRecord {
 
 impl UndoRecord {
     fn load(path: &Path) -> Result<UndoRecord> {
-        if path.symlink_metadata().is_err() {
+        if !lookup::is_taken(path)? {
             return Ok(UndoRecord(Vec::new()));
         }
         let name = path.display().to_string();

@@ -6,7 +6,8 @@
 use libp2p::Multiaddr;
 use pinfold_base::durable::write_private;
 use pinfold_base::durable::FileLock;
-use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::lookup;
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, Write};
@@ -79,7 +80,12 @@ impl PeerFolder {
         service: &Path,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self> {
-        let service = (program_name == ProgramName::Pinfold && service.is_dir()).then(|| service.to_owned());
+        // Guessing after a disk error could aim a command at another peer. A denial is an answer, though: the
+        // folder is another user's, or outside the snap.
+        let probe = |path: &Path, found: std::io::Result<std::fs::Metadata>| match found {
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Ok(None),
+            found => lookup::if_present(found).context(format!("looking for {}", path.display())),
+        };
         let path = match option {
             Some(path) if path.as_os_str().is_empty() => {
                 return Err(Error::invalid("-c/--config is empty; name a folder"));
@@ -90,9 +96,13 @@ impl PeerFolder {
                 None => {
                     let own =
                         variable("HOME").map(|home| PathBuf::from(home).join(program_name.default_folder()));
-                    let made =
-                        own.as_ref().is_some_and(|own| own.join(SERVICE_JSON).symlink_metadata().is_ok());
-                    let found = if made { own } else { service.or(own) };
+                    let own_config = own.as_ref().map(|own| own.join(SERVICE_JSON));
+                    let is_service = program_name == ProgramName::Pinfold
+                        && own_config
+                            .map_or(Ok(None), |file| probe(&file, file.symlink_metadata()))?
+                            .is_none()
+                        && probe(service, service.metadata())?.is_some_and(|found| found.is_dir());
+                    let found = if is_service { Some(service.to_owned()) } else { own };
                     found.ok_or_else(|| {
                         Error::invalid(
                             "HOME is not set, so there is no home folder; name the configuration folder with -c FOLDER",
@@ -203,10 +213,22 @@ impl PeerFolder {
         Ok(FolderLock { file, _lock: lock })
     }
 
+    /// The addresses of the peerstore, for decisions that rest on them: a damaged file has none, but a failed
+    /// read is an error.
+    pub fn remembered_peers(&self) -> Result<Vec<Multiaddr>> {
+        if !lookup::metadata(&self.peerstore())?.is_some_and(|found| found.is_file()) {
+            return Ok(Vec::new());
+        }
+        match self.read_peerstore() {
+            Err(error) if matches!(error.kind(), Kind::Invalid | Kind::TooLarge) => Ok(Vec::new()),
+            read => Ok(read?.0),
+        }
+    }
+
     /// The addresses of the peerstore, and what was wrong with its lines. An absent file is an empty one.
     pub fn read_peerstore(&self) -> Result<(Vec<Multiaddr>, Vec<String>)> {
         let path = self.peerstore();
-        if !path.exists() {
+        if !lookup::exists(&path)? {
             return Ok((Vec::new(), Vec::new()));
         }
         let text = super::file::read_text(&path)?;

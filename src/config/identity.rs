@@ -14,6 +14,7 @@ use libp2p::identity::Keypair;
 use libp2p::PeerId;
 use pinfold_base::durable::write_new_private;
 use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::lookup;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -76,7 +77,7 @@ impl Identity {
         let path = folder.identity_json();
         let name = path.display().to_string();
         let mut notice = None;
-        let mut stored = if path.exists() {
+        let mut stored = if lookup::exists(&path)? {
             Some(Self::parse_file(&name, &read_text(&path)?)?)
         } else if let Some(old) = config.and_then(|config| config.old_identity.clone()) {
             let identity = Self::from_stored("service.json (cluster.id, cluster.private_key)", &old)?;
@@ -113,7 +114,7 @@ impl Identity {
     pub fn of_node(folder: &std::path::Path) -> Result<Keypair> {
         let folder = PeerFolder::new(folder);
         folder.create()?;
-        if !folder.identity_json().exists() {
+        if !lookup::exists(&folder.identity_json())? {
             Identity::generate()?.save_new(&folder)?;
         }
         Ok(Identity::load(&folder, None, &Env::empty())?.0.keypair)

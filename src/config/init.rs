@@ -11,7 +11,8 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Result};
-use std::path::PathBuf;
+use pinfold_base::lookup;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Which section `consensus` gets. Raft runs in either case.
@@ -91,21 +92,26 @@ pub struct InitReport {
 }
 
 /// The configuration that [`init`] would replace, if there is one.
-pub fn would_overwrite(folder: &PeerFolder) -> Option<PathBuf> {
+pub fn would_overwrite(folder: &PeerFolder) -> Result<Option<PathBuf>> {
     let path = folder.service_json();
-    path.symlink_metadata().is_ok().then_some(path)
+    Ok(lookup::is_taken(&path)?.then_some(path))
+}
+
+/// A failed lookup counts as no, so that the caller goes on to load the peer instead of making a new one.
+fn is_surely_missing(path: &Path) -> bool {
+    lookup::is_taken(path) == Ok(false)
 }
 
 /// Whether the folder has neither a configuration nor an identity.
 pub fn is_fresh(folder: &PeerFolder) -> bool {
-    would_overwrite(folder).is_none() && folder.identity_json().symlink_metadata().is_err()
+    is_surely_missing(&folder.service_json()) && is_surely_missing(&folder.identity_json())
 }
 
 /// Whether [`init`] was interrupted, leaving an identity but no configuration or data. Running it again is
 /// then safe. If there is data, the configuration was lost, and a new one would have the wrong secret.
 pub fn is_unfinished(folder: &PeerFolder) -> bool {
     let data = folder.path().join(&Config::default().consensus.data_folder);
-    would_overwrite(folder).is_none() && data.symlink_metadata().is_err() && !is_fresh(folder)
+    is_surely_missing(&folder.service_json()) && is_surely_missing(&data) && !is_fresh(folder)
 }
 
 /// The configuration of a new peer, without the variables.
@@ -192,7 +198,7 @@ pub fn identity(folder: &PeerFolder, env: &Env) -> Result<OwnIdentity> {
     if empty {
         std::fs::remove_file(folder.identity_json()).context("removing the empty identity.json")?;
     }
-    let is_new = folder.identity_json().symlink_metadata().is_err();
+    let is_new = !lookup::is_taken(&folder.identity_json())?;
     let (identity, notice) = match is_new && env.get("CLUSTER_PRIVATEKEY").is_none() {
         true => (Identity::generate()?, None),
         false => Identity::load(folder, None, env)?,
@@ -206,7 +212,7 @@ pub fn identity(folder: &PeerFolder, env: &Env) -> Result<OwnIdentity> {
 /// Makes a peer in a folder. Nothing is written when anything is wrong with the options or variables. The
 /// caller holds the folder's lock when the folder is not fresh.
 pub fn init(folder: &PeerFolder, options: &InitOptions, env: &Env) -> Result<InitReport> {
-    if let (Some(path), false) = (would_overwrite(folder), options.force) {
+    if let (Some(path), false) = (would_overwrite(folder)?, options.force) {
         return Err(Error::conflict(format!(
             "{} already exists; use --force to overwrite it (the identity is kept)",
             path.display()

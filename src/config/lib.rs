@@ -14,6 +14,8 @@
 //! # Tasks
 //! None, and it never opens a connection.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod address;
 mod content_keys;
 pub mod edit;

@@ -707,7 +707,7 @@ fn init_makes_what_ipfs_cluster_makes() {
 fn init_again_asks_first_and_keeps_the_identity() {
     let (_dir, folder) = temp();
     let first = init(&folder, &InitOptions::default(), &Env::empty()).expect("init");
-    assert_eq!(would_overwrite(&folder), Some(folder.service_json()));
+    assert_eq!(would_overwrite(&folder), Ok(Some(folder.service_json())));
     let error = init(&folder, &InitOptions::default(), &Env::empty()).expect_err("exists");
     assert_eq!(error.kind(), Kind::Conflict);
     let peer: libp2p::Multiaddr =
@@ -792,4 +792,18 @@ fn a_saved_file_is_the_owner_s_alone_and_survives_a_failed_write() {
     let error = config.save(&away).expect_err("no folder");
     assert!(error.message().contains("gone/service.json"), "{error}");
     assert_eq!(std::fs::read(folder.service_json()).expect("read"), before);
+}
+
+#[test]
+fn a_folder_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let folder = PeerFolder::new(dir.path());
+    testkit::unreadable::while_unreadable(dir.path(), || {
+        assert!(!is_fresh(&folder));
+        assert!(would_overwrite(&folder).is_err());
+        assert!(folder.remembered_peers().is_err());
+    });
+    assert!(is_fresh(&folder));
+    std::fs::write(folder.peerstore(), [0xff]).expect("written");
+    assert_eq!(folder.remembered_peers(), Ok(Vec::new()), "damage is no reason to stop");
 }

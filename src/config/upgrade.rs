@@ -14,6 +14,7 @@ use super::schema::insert;
 use super::{keys, Config, Env, ParsedConfig, PeerFolder, RawConfig};
 use pinfold_base::durable::{write_new_private, write_private};
 use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::lookup;
 use serde_json::{Map, Value};
 use std::path::PathBuf;
 
@@ -60,7 +61,7 @@ impl PlannedUpgrade {
             Config::read(&name, &before, &Env::empty())?;
         warnings.extend(folder.readable_by_others());
         let identity = config.old_identity.take();
-        let present = folder.identity_json().symlink_metadata().is_ok();
+        let present = lookup::is_taken(&folder.identity_json())?;
         let identity = match identity {
             Some(old) if present => {
                 another_identity(folder, &old, &mut changes)?;

@@ -12,6 +12,8 @@
 //! The embedded node has a thread that writes blocks, and tasks for Bitswap, repair, garbage collection and
 //! watching its disk. A public node also searches and announces.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod car;
 mod compat;
 mod damage;

@@ -2,6 +2,7 @@
 
 use if_addrs::IfAddr;
 use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
+use pinfold_base::lookup::hint;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
@@ -34,7 +35,7 @@ pub fn host_label() -> String {
 
 /// Whether Avahi runs here, and this is the machine's host name.
 pub fn belongs_to_avahi(label: &str) -> bool {
-    label == host_label() && Path::new(AVAHI).exists()
+    label == host_label() && hint::exists(Path::new(AVAHI))
 }
 
 /// Whether any interface with an IPv4 address is plugged in.

@@ -18,6 +18,8 @@
 //! The daemon keeps the peerstore and the keys current, checks the state once a day, watches its
 //! disk and certificates, and feeds systemd's watchdog.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod card;
 pub mod check;
 pub mod cli;

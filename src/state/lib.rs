@@ -16,6 +16,8 @@
 //! # Tasks
 //! None: applying and reading run on the caller's thread.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 mod alert_secret;
 pub mod audit_log;
 pub mod backup_schedule;

@@ -1,6 +1,8 @@
 //! Runs card images in emulators and uses them as an owner would. `packaging/image/test` builds the images
 //! and runs these tests one at a time, in an isolated network namespace.
 
+#![allow(clippy::disallowed_methods)]
+
 #[path = "../support/mod.rs"]
 mod support;
 

@@ -1,10 +1,13 @@
 //! Test helpers for all crates: deadlines, seeded randomness, skipped tests, a fake daemon and fuzzing.
 
+#![allow(clippy::disallowed_methods)]
+
 pub mod deadline;
 pub mod dice;
 pub mod fake_kubo;
 pub mod fuzz;
 pub mod skipped;
+pub mod unreadable;
 
 pub use skipped::skip;
 

@@ -2,6 +2,8 @@
 //! hold up the rest. `cargo test --test suite pins::names::` runs one file; `tests/README.md` describes each
 //! folder.
 
+#![allow(clippy::disallowed_methods)]
+
 #[path = "../cli_support/mod.rs"]
 mod cli_support;
 mod harness;

@@ -2,6 +2,7 @@
 
 use super::{folder_of, sync_folder};
 use crate::error::{Context as _, Error, Result};
+use crate::lookup;
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{BufWriter, ErrorKind, Write};
@@ -24,10 +25,17 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
 
 /// Like [`write_private`], but streams the content, which need not fit in memory.
 pub fn write_private_with(path: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<()> {
-    let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let target = link_target(path).context(format!("writing {}", path.display()))?;
     let pending = PendingFile::write(&target, content)?;
     std::fs::rename(&pending.path, &target).context(format!("writing {}", path.display()))?;
     sync_folder(folder_of(&target))
+}
+
+/// Where a symbolic link leads; `path` itself if it is no link, or leads nowhere.
+fn link_target(path: &Path) -> std::io::Result<PathBuf> {
+    let is_link = lookup::if_present(path.symlink_metadata())?.is_some_and(|found| found.is_symlink());
+    let target = if is_link { lookup::if_present(path.canonicalize())? } else { None };
+    Ok(target.unwrap_or_else(|| path.to_owned()))
 }
 
 /// Like [`write_private`], for a file that must not be there yet.
@@ -41,7 +49,7 @@ pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
             path.display()
         ))
     };
-    if path.symlink_metadata().is_ok() {
+    if lookup::is_taken(path)? {
         return Err(exists());
     }
     let write = |file: &mut dyn Write| file.write_all(bytes).context(format!("writing {}", path.display()));
@@ -134,6 +142,7 @@ fn keep_owner(path: &Path, file: &File) -> std::io::Result<()> {
 mod tests {
     use super::*;
     use std::time::SystemTime;
+    use testkit::unreadable::while_unreadable;
 
     fn mode(path: &Path) -> u32 {
         path.metadata().expect("metadata").permissions().mode() & 0o777
@@ -213,5 +222,13 @@ mod tests {
         write_private(&dir.path().join("f"), b"new").expect("written");
         let left = |name: &str| dir.path().join(name).exists();
         assert_eq!(old.map(|(name, _)| left(name)), [false, true, true, true]);
+    }
+
+    #[test]
+    fn a_link_that_cannot_be_followed_is_not_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("file");
+        write_private(&path, b"old").unwrap();
+        assert!(while_unreadable(&path, || write_private(&path, b"new")).is_err());
     }
 }

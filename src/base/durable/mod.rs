@@ -14,6 +14,7 @@ pub use lock::FileLock;
 pub use reserve::ReservedSpace;
 
 use crate::error::{Context as _, Result};
+use crate::lookup::hint;
 use std::fs::{DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -37,7 +38,7 @@ pub fn sync_folder(folder: &Path) -> Result<()> {
 /// Creates a folder and any missing ancestors, for this user only. Its name is durable when this returns.
 pub fn make_folder(folder: &Path) -> Result<()> {
     let missing: Vec<&Path> =
-        folder.ancestors().take_while(|p| !p.as_os_str().is_empty() && !p.exists()).collect();
+        folder.ancestors().take_while(|p| !p.as_os_str().is_empty() && !hint::exists(p)).collect();
     let doing = || format!("creating the folder {}", folder.display());
     DirBuilder::new().recursive(true).mode(0o700).create(folder).context(doing())?;
     for made in missing.iter().rev() {

@@ -16,6 +16,7 @@ pub use connector::TlsConnector;
 
 use crate::clock::Timestamp;
 use crate::input::text;
+use crate::lookup::hint;
 use certificate::is_for_servers;
 use futures_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -43,7 +44,7 @@ const BUNDLES: [&str; 5] = [
 /// The certificates this machine trusts; `None` when it keeps none.
 pub fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
     let named = std::env::var_os("SSL_CERT_FILE").map(std::path::PathBuf::from);
-    let file = named.into_iter().chain(BUNDLES.iter().map(Into::into)).find(|f| f.is_file())?;
+    let file = named.into_iter().chain(BUNDLES.iter().map(Into::into)).find(|f| hint::is_file(f))?;
     let bytes = std::fs::read(file).ok()?;
     let bytes = text::whole(bytes.clone()).map_or(bytes, String::into_bytes);
     let roots: Vec<_> = CertificateDer::pem_slice_iter(&bytes).filter_map(Result::ok).collect();

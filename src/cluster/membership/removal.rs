@@ -13,10 +13,12 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::lookup;
 use pinfold_base::{durable, runtime};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ const FORMAT: u8 = 1;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay before an interrupted removal is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// The delay before a failed read of the file is repeated.
+const REREAD_DELAY: Duration = Duration::from_secs(30);
 
 /// How the leaving peer came to be drained.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,11 +57,18 @@ pub(super) struct Removals {
     tasks: Mutex<Vec<smol::Task<()>>>,
     /// Locked while it is written.
     file: smol::lock::Mutex<PathBuf>,
+    /// Reading the file has failed, so it may name removals that `running` lacks, and must not be replaced.
+    is_unread: AtomicBool,
 }
 
 impl Removals {
     pub(super) fn new(file: PathBuf) -> Self {
-        Removals { running: Mutex::default(), tasks: Mutex::default(), file: smol::lock::Mutex::new(file) }
+        Removals {
+            running: Mutex::default(),
+            tasks: Mutex::default(),
+            file: smol::lock::Mutex::new(file),
+            is_unread: AtomicBool::new(false),
+        }
     }
 
     /// Interrupts all removals; the next start resumes them.
@@ -78,6 +89,9 @@ impl Removals {
     /// restart.
     async fn save(&self) {
         let file = self.file.lock().await;
+        if self.is_unread.load(Relaxed) {
+            return;
+        }
         let peers =
             self.running.lock().iter().map(|(peer, removal)| (peer.to_string(), removal.drained)).collect();
         let json = serde_json::to_vec(&SavedRemovals { format: FORMAT, peers }).unwrap_or_default();
@@ -87,24 +101,47 @@ impl Removals {
         }
     }
 
-    async fn load(&self) -> Vec<(PeerId, DrainOrigin)> {
-        let path = self.file.lock().await.clone();
-        let Ok(json) = std::fs::read(&path) else { return Vec::new() };
+    async fn load(&self) -> Result<Vec<(PeerId, DrainOrigin)>> {
+        let path = self.file.lock().await;
+        let file = path.clone();
+        let read = runtime::unblock(move || lookup::read_if_present(&file)).await;
+        self.is_unread.store(read.is_err(), Relaxed);
+        let Some(json) = read? else { return Ok(Vec::new()) };
         let Some(saved) =
             serde_json::from_slice::<SavedRemovals>(&json).ok().filter(|saved| saved.format == FORMAT)
         else {
             log::warn!(target: "cluster", "{} cannot be read: repeat any unfinished `peers rm`", path.display());
-            return Vec::new();
+            return Ok(Vec::new());
         };
-        saved.peers.into_iter().filter_map(|(peer, drained)| Some((peer.parse().ok()?, drained))).collect()
+        Ok(saved
+            .peers
+            .into_iter()
+            .filter_map(|(peer, drained)| Some((peer.parse().ok()?, drained)))
+            .collect())
     }
 }
 
 /// Resumes the removals that a stop has interrupted.
 pub(super) async fn resume(service: &Arc<MembershipService>) {
-    for (peer, drained) in service.removals.load().await {
+    let mut has_failed = false;
+    let saved = loop {
+        match service.removals.load().await {
+            Ok(saved) => break saved,
+            Err(error) if !has_failed => {
+                log::warn!(target: "cluster", "cannot resume removals of peers yet: {error}")
+            }
+            Err(_) => {}
+        }
+        has_failed = true;
+        runtime::sleep(REREAD_DELAY).await;
+    };
+    for (peer, drained) in saved {
         log::info!(target: "cluster", "resuming the removal of {}", service.local.describe(&peer));
         service.start_removal(peer, drained).await;
+    }
+    if has_failed {
+        // Removals that began in the meantime are not in the file.
+        service.removals.save().await;
     }
 }
 
@@ -238,4 +275,22 @@ pub(crate) fn still_running(peer: PeerId, why: &Error) -> Error {
     let advice =
         here(format!("The removal goes on in the background; `pinfold drain --undo {peer}` cancels it"));
     Error::new(why.kind(), format!("{why}. {advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use testkit::unreadable::while_unreadable;
+
+    #[test]
+    fn saved_removals_outlast_a_failed_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("removals.json");
+        let peers = BTreeMap::from([(PeerId::random().to_string(), DrainOrigin::Before)]);
+        std::fs::write(&file, serde_json::to_vec(&SavedRemovals { format: FORMAT, peers }).unwrap()).unwrap();
+        let removals = Removals::new(file.clone());
+        assert!(while_unreadable(&file, || smol::block_on(removals.load())).is_err());
+        smol::block_on(removals.save());
+        assert_eq!(smol::block_on(removals.load()).unwrap().len(), 1);
+    }
 }

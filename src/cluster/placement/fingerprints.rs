@@ -2,6 +2,7 @@
 //! then stays.
 
 use pinfold_base::error::{Context as _, Result};
+use pinfold_base::lookup;
 use sha2::{Digest as _, Sha256};
 use std::cmp::Ordering;
 use std::fs::File;
@@ -43,30 +44,36 @@ impl FromIterator<Fingerprint> for FingerprintSet {
 pub(crate) struct FingerprintFile(pub(crate) PathBuf);
 
 impl FingerprintFile {
-    pub(crate) fn count(&self) -> u64 {
-        self.0.metadata().map_or(0, |file| file.len() / size_of::<Fingerprint>() as u64)
+    pub(crate) fn count(&self) -> Result<u64> {
+        Ok(lookup::metadata(&self.0)?.map_or(0, |file| file.len() / size_of::<Fingerprint>() as u64))
     }
 
     /// Overwrites a torn last entry. Returns the file, for a caller that wants it flushed.
     pub(crate) fn append(&self, keys: &[Fingerprint]) -> Result<File> {
         let bytes = Vec::from_iter(keys.iter().flat_map(|key| key.0));
-        let end = self.count() * size_of::<Fingerprint>() as u64;
+        let end = self.count()? * size_of::<Fingerprint>() as u64;
         let opened = File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.0);
         let written = opened.and_then(|file| file.write_all_at(&bytes, end).map(|()| file));
         written.context(format!("writing {}", self.0.display()))
     }
 
-    pub(crate) fn read(&self) -> impl Iterator<Item = Fingerprint> {
-        let mut file = File::open(&self.0).ok().map(BufReader::new);
-        std::iter::from_fn(move || {
+    pub(crate) fn read(&self) -> Result<Vec<Fingerprint>> {
+        let count = self.count()?;
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let keys = File::open(&self.0).map(BufReader::new).and_then(|mut file| {
             let mut key = [0; 8];
-            file.as_mut()?.read_exact(&mut key).ok().map(|()| Fingerprint(key))
-        })
+            (0..count)
+                .map(|_| file.read_exact(&mut key).map(|()| Fingerprint(key)))
+                .collect::<std::io::Result<_>>()
+        });
+        keys.context(format!("reading {}", self.0.display()))
     }
 
     /// Looks up each key by binary search. The file must have been written in sorted order.
     pub(crate) fn search_sorted(&self, keys: impl Iterator<Item = Fingerprint>) -> Vec<bool> {
-        let (file, count) = (File::open(&self.0).ok(), self.count());
+        let (file, count) = (File::open(&self.0).ok(), self.count().unwrap_or(0));
         let find = |key: Fingerprint| {
             let (mut range, mut entry) = (0..count, [0; 8]);
             while !range.is_empty() {
@@ -109,7 +116,7 @@ mod tests {
         let keys = [b"a", b"b", b"c"].map(|key| Fingerprint::of(key));
         file.append(&keys[..2]).unwrap().set_len(11).unwrap();
         file.append(&keys[2..]).unwrap();
-        let set = FingerprintSet::from_iter(file.read());
+        let set = FingerprintSet::from_iter(file.read().unwrap());
         assert_eq!(keys.map(|key| set.contains(&key)), [true, false, true]);
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod scrub;
 
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
+use pinfold_base::error::Result;
 use smol::Task;
 use std::sync::Arc;
 
@@ -31,14 +32,14 @@ pub struct PlacementService {
 }
 
 impl PlacementService {
-    pub(crate) fn new(local: &Arc<LocalPeer>, metrics: &Arc<MetricsService>) -> Arc<Self> {
-        Arc::new(PlacementService {
+    pub(crate) fn new(local: &Arc<LocalPeer>, metrics: &Arc<MetricsService>) -> Result<Arc<Self>> {
+        Ok(Arc::new(PlacementService {
             local: local.clone(),
             metrics: metrics.clone(),
-            repin: repin::RepinState::new(local.settings.drained_file.clone()),
+            repin: repin::RepinState::new(local.settings.drained_file.clone())?,
             leftovers: leftovers::Leftovers::new(local.settings.folder.path()),
             scrubber: scrub::Scrubber::new(local.settings.folder.path()),
-        })
+        }))
     }
 
     /// Starts answering the other peers, and starts its workers.

@@ -62,6 +62,7 @@ use pinfold_allocator::repin::{CandidatePool, HolderState};
 use pinfold_allocator::verification::Verifications;
 use pinfold_allocator::Candidate;
 use pinfold_base::error::Result;
+use pinfold_base::lookup;
 use pinfold_base::runtime::{self, Notify, Timer};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_state::Event;
@@ -143,8 +144,8 @@ pub(crate) struct RepinState {
 
 impl RepinState {
     /// `drained_file` exists while this peer is drained.
-    pub(crate) fn new(drained_file: PathBuf) -> Self {
-        RepinState {
+    pub(crate) fn new(drained_file: PathBuf) -> Result<Self> {
+        Ok(RepinState {
             vacating: Mutex::default(),
             busy: Mutex::default(),
             rebalancing: AtomicBool::new(false),
@@ -163,9 +164,9 @@ impl RepinState {
             view: Mutex::default(),
             gone: Mutex::default(),
             returning: Mutex::default(),
-            drained: AtomicBool::new(drained_file.exists()),
+            drained: AtomicBool::new(lookup::exists(&drained_file)?),
             drained_file,
-        }
+        })
     }
 
     pub(crate) fn wake(&self) {

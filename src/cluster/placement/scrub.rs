@@ -136,17 +136,26 @@ impl Scrubber {
     }
 
     async fn save(&self) {
+        if let Err(error) = self.try_save().await {
+            log::warn!("cannot save the scrub's position: {error}");
+        }
+    }
+
+    async fn try_save(&self) -> Result<()> {
         let _turn = self.saving.lock().await;
+        self.state.lock().saved = Instant::now();
+        if self.state.lock().ledger.is_unread {
+            let file = self.file.clone();
+            let stored = runtime::unblock(move || ScrubLedger::read(&file)).await?;
+            self.state.lock().ledger.add_unread(stored);
+        }
         let ledger = {
             let mut state = self.state.lock();
             state.count_time();
-            state.saved = Instant::now();
             state.ledger.clone()
         };
         let file = self.file.clone();
-        if let Err(error) = runtime::unblock(move || ledger.save(&file)).await {
-            log::warn!("cannot save the scrub's position: {error}");
-        }
+        runtime::unblock(move || ledger.save(&file)).await
     }
 
     async fn save_if_due(&self) {
@@ -482,5 +491,21 @@ impl Worker for DamageCounter {
         self.0.take_tally();
         self.0.scrubber.save().await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use testkit::unreadable::while_unreadable;
+
+    #[test]
+    fn the_history_of_a_failing_disk_outlasts_a_failed_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, mut ledger) = (folder.path().join(FILE), ScrubLedger::new("node".into()));
+        ledger.count(pinfold_tracker::DamageCounts { found: 1_000, repaired: 1_000 });
+        ledger.save(&file).unwrap();
+        smol::block_on(while_unreadable(&file, || Scrubber::new(folder.path())).save());
+        assert!(ScrubLedger::load(&file).is_failing());
     }
 }

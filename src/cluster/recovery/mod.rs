@@ -124,7 +124,8 @@ fn are_named(names: &[String], typed: &str) -> bool {
 
 impl RecoveryService {
     pub(crate) fn new(local: &Arc<LocalPeer>, naming: &Arc<NameService>) -> Arc<Self> {
-        let former = FormerMembers::read(&local.settings.drained_file.with_file_name(former_members::FILE));
+        let former =
+            FormerMembers::read_or_wait(&local.settings.drained_file.with_file_name(former_members::FILE));
         let (dialled_at, stopped, failure) = Default::default();
         Arc::new(RecoveryService {
             local: local.clone(),

@@ -68,7 +68,8 @@ impl Fixture {
             ipfs: Arc::new(ipfs.clone()),
             settings: settings(&PeerFolder::new(folder.path())),
             workers,
-        });
+        })
+        .expect("a cluster");
         block_on(cluster.local().consensus().wait_ready(LIMIT)).unwrap();
         until("it has claims and metrics", || {
             cluster.local().has_claims() && !cluster.metrics().candidates().is_empty()

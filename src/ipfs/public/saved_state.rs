@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::Result;
+use pinfold_base::lookup;
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -36,19 +37,27 @@ struct State {
     counted: Traffic,
     #[serde(skip)]
     is_dirty: bool,
+    /// Reading the file has failed, so `today` lacks the traffic in it.
+    #[serde(skip)]
+    is_unread: bool,
 }
 
 impl SavedState {
     /// Blocking.
     pub fn load(folder: &Path) -> (SavedState, LegacyRecords) {
         let file = folder.join(FILE);
-        let stored = std::fs::read(&file).ok().and_then(|bytes| State::decode(&bytes));
-        let (records, state) = stored.unwrap_or_default();
-        (SavedState { file, state: Mutex::new(state) }, records)
+        let read = State::read(&file);
+        let is_unread = read.is_err();
+        let (records, state) = read.unwrap_or_default();
+        (SavedState { file, state: Mutex::new(State { is_unread, ..state }) }, records)
     }
 
     /// Blocking.
     pub fn save(&self) -> Result<()> {
+        if self.state.lock().is_unread {
+            let (_, stored) = State::read(&self.file)?;
+            self.state.lock().add_unread(&stored);
+        }
         if !std::mem::take(&mut self.state.lock().is_dirty) {
             return Ok(());
         }
@@ -76,6 +85,18 @@ impl SavedState {
 }
 
 impl State {
+    fn read(file: &Path) -> Result<(LegacyRecords, State)> {
+        Ok(lookup::read_if_present(file)?.and_then(|bytes| State::decode(&bytes)).unwrap_or_default())
+    }
+
+    fn add_unread(&mut self, stored: &State) {
+        if std::mem::take(&mut self.is_unread) && stored.day >= self.day {
+            self.day = stored.day;
+            self.today.sent = self.today.sent.saturating_add(stored.today.sent);
+            self.today.received = self.today.received.saturating_add(stored.today.received);
+        }
+    }
+
     fn decode(bytes: &[u8]) -> Option<(LegacyRecords, State)> {
         if let Ok(state) = record::decode(FORMAT, bytes) {
             return Some((LegacyRecords::default(), state));
@@ -90,6 +111,7 @@ mod tests {
     use super::*;
     use crate::public::announce::{position_of, Announcer, Journal};
     use std::collections::HashMap;
+    use testkit::unreadable::while_unreadable;
 
     #[test]
     fn files_of_earlier_releases_keep_their_records_and_traffic() {
@@ -126,5 +148,18 @@ mod tests {
         assert_eq!([today(&load(), 1, 23), today(&load(), 1, 24)], [8, 1].map(traffic));
         std::fs::write(folder.path().join(FILE), [FORMAT, 0xff, 0xff]).expect("damaged");
         assert_eq!(today(&load(), 1, 23), traffic(1));
+    }
+
+    #[test]
+    fn a_failed_read_does_not_reset_the_daily_traffic() {
+        let (folder, now) = (tempfile::tempdir().expect("a folder"), Timestamp::from_secs(100 * DAY));
+        let load = || SavedState::load(folder.path()).0;
+        let send = |state: SavedState| {
+            state.traffic_today(WORTH_SAVING, now);
+            state.save().expect("saved");
+        };
+        send(load());
+        send(while_unreadable(&folder.path().join(FILE), load));
+        assert_eq!(load().traffic_today(Traffic::default(), now).sent, 2 * WORTH_SAVING.sent);
     }
 }

@@ -6,6 +6,7 @@
 //! An empty mount point that a sandbox has bind-mounted onto itself must never be mistaken for a mounted
 //! disk.
 
+use pinfold_base::lookup::{self, hint};
 use pinfold_base::snap::DeniableAccess;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -127,7 +128,8 @@ fn mountinfo() -> Option<String> {
     LIST.attempt(|| std::fs::read_to_string(MOUNTINFO)).ok()
 }
 
-/// The state of the mount that contains `folder`.
+/// The state of the mount that contains `folder`. Without the list of mounts, which a sandbox may deny for
+/// good, no fault is known: a broken mount then shows only in the errors of its reads and writes.
 pub fn health(folder: &Path) -> MountHealth {
     let Some(text) = mountinfo() else { return MountHealth::Well };
     health_in(&text, &real(folder))
@@ -170,7 +172,7 @@ pub fn in_memory(folder: &Path) -> Option<&'static str> {
 /// The network file system that a folder lies on, or will lie on when it is made.
 pub fn remote(folder: &Path) -> Option<&'static str> {
     let folder = real(folder);
-    let there = folder.ancestors().find(|path| path.exists())?;
+    let there = folder.ancestors().find(|path| hint::exists(path))?;
     // As in `in_memory`.
     let number = rustix::fs::statfs(there).ok()?.f_type as u64 & 0xffff_ffff;
     let told = mountinfo().unwrap_or_default();
@@ -202,7 +204,7 @@ fn is_missing(devices: &Path, device: u64) -> bool {
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
     // A container may have an empty folder instead of sysfs, which proves nothing.
     let is_sysfs = || rustix::fs::statfs(devices).is_ok_and(|on| on.f_type as u64 & 0xffff_ffff == SYSFS);
-    major != 0 && is_sysfs() && !devices.join(format!("{major}:{minor}")).exists()
+    major != 0 && is_sysfs() && lookup::exists(&devices.join(format!("{major}:{minor}"))) == Ok(false)
 }
 
 /// Finds an fstab mount point at or above `path` at which nothing is mounted.

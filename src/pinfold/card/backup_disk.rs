@@ -9,6 +9,7 @@ use crate::card::paths::{self, CardPaths};
 use crate::card::programs;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use serde::Serialize;
 use std::process::Command;
 
@@ -49,7 +50,7 @@ pub fn state(places: &CardPaths, devices: &[Device]) -> BackupDiskState {
     }
     match chosen(places, devices) {
         Some((disk, _)) => left_alone(places, disk).unwrap_or(BackupDiskState::Checking),
-        None if places.state(CHOSEN).exists() => BackupDiskState::Missing,
+        None if lookup::exists(&places.state(CHOSEN)) != Ok(false) => BackupDiskState::Missing,
         None => BackupDiskState::None,
     }
 }
@@ -65,7 +66,8 @@ fn chosen<'a>(places: &CardPaths, devices: &'a [Device]) -> Option<(&'a Device, 
 }
 
 fn remember(places: &CardPaths, part: &Device) -> Result<()> {
-    let (latest, earlier) = (part.uuid.as_deref(), paths::note(&places.state(CHOSEN)).unwrap_or_default());
+    let (latest, earlier) =
+        (part.uuid.as_deref(), paths::read_note(&places.state(CHOSEN))?.unwrap_or_default());
     let all = latest.into_iter().chain(earlier.lines().filter(|uuid| Some(*uuid) != latest));
     write_private(&places.state(CHOSEN), Vec::from_iter(all.take(MAX_CHOSEN)).join("\n").as_bytes())
 }

@@ -13,6 +13,7 @@ use pinfold_api::http::server::{Server, ServerConfig, ServerLimits};
 use pinfold_api::http::Service;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup::hint;
 use pinfold_base::runtime;
 use pinfold_net::lan;
 use serde::{Deserialize, Serialize};
@@ -124,7 +125,7 @@ impl Board {
     }
 
     pub fn has_time_server(&self) -> bool {
-        self.places.at("/run/systemd/timesync/synchronized").exists()
+        hint::exists(&self.places.at("/run/systemd/timesync/synchronized"))
     }
 
     /// Takes the time from a browser or another board, in seconds since 1970, unless a time server has set

@@ -95,7 +95,7 @@ impl ControlApi {
             // Read the job first: if it has ended, the rest of the status reflects its result.
             let job = board.job();
             let devices = devices::list()?;
-            let (content, disks) = disks::survey(&board, &devices);
+            let (content, disks) = disks::survey(&board, &devices)?;
             Ok(MachineStatus {
                 name: board.name.clone(),
                 version: pinfold_base::VERSION,

@@ -70,7 +70,7 @@ pub fn start(board: Arc<Board>) -> Result<()> {
 /// Deals with every disk that has come or gone.
 pub fn catch_up(board: &Board, lock: &DiskLock<'_>) -> Result<()> {
     backup_disk::follow(board, &devices::list_settled()?, lock)?;
-    let (mut spare, is_on_disk) = (devices::list()?, disks::is_on_disk(&board.places));
+    let (mut spare, is_on_disk) = (devices::list()?, disks::is_on_disk(&board.places)?);
     spare.retain(|disk| disk.is_spare(is_on_disk));
     board.disks.searched.lock().retain(|(known, _)| spare.contains(known));
     for disk in spare.into_iter().filter(|disk| board.disks.known(disk).is_none()) {

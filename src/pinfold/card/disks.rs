@@ -9,6 +9,7 @@ use crate::card::{peer, programs};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use serde::Serialize;
 use std::process::Command;
 use std::sync::Arc;
@@ -83,14 +84,15 @@ impl Disk {
     }
 }
 
-pub fn is_on_disk(places: &CardPaths) -> bool {
-    peer::setting(places, KEY).is_some_and(|folder| folder == CONTENT)
+pub fn is_on_disk(places: &CardPaths) -> Result<bool> {
+    Ok(peer::setting(places, KEY)?.is_some_and(|folder| folder == CONTENT))
 }
 
 /// The disks that the board does not use. One that has not been searched yet is left out, so that nobody
 /// takes it for empty.
 pub fn spare(board: &Board, devices: &[Device]) -> Vec<Disk> {
-    searched(devices, is_on_disk(&board.places), |device| board.disks.findings(device))
+    // In doubt, the disk that is mounted for content is in use.
+    searched(devices, is_on_disk(&board.places).unwrap_or(true), |device| board.disks.findings(device))
 }
 
 fn searched(
@@ -103,8 +105,8 @@ fn searched(
 }
 
 /// Where the content is, and the disks that it can go to.
-pub fn survey(board: &Board, devices: &[Device]) -> (ContentLocation, Vec<Disk>) {
-    offers(devices, is_on_disk(&board.places), spare(board, devices))
+pub fn survey(board: &Board, devices: &[Device]) -> Result<(ContentLocation, Vec<Disk>)> {
+    Ok(offers(devices, is_on_disk(&board.places)?, spare(board, devices)))
 }
 
 fn offers(devices: &[Device], is_on_disk: bool, mut spare: Vec<Disk>) -> (ContentLocation, Vec<Disk>) {
@@ -124,7 +126,7 @@ pub fn not_offered() -> Error {
 pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<String>> {
     let (places, lock) = (&board.places, board.disks.lock());
     disk_watch::catch_up(board, &lock)?;
-    let (place, disks) = survey(board, &devices::list()?);
+    let (place, disks) = survey(board, &devices::list()?)?;
     let disk = disks.into_iter().find(|disk| disk.id == id).ok_or_else(not_offered)?;
     disk.check_erasing(erase_backups)?;
     programs::run(Command::new(places.script("format-disk")).arg(&disk.device.path))?;
@@ -155,7 +157,7 @@ fn copy(places: &CardPaths) -> Result<()> {
 }
 
 pub fn finish_move(places: &CardPaths) -> Result<()> {
-    if places.state(COPIED).exists() && is_on_disk(places) {
+    if lookup::exists(&places.state(COPIED))? && is_on_disk(places)? {
         paths::remove(&places.peer().path().join("ipfs"))?;
     }
     paths::remove(&places.state(COPIED))
@@ -165,6 +167,7 @@ pub fn finish_move(places: &CardPaths) -> Result<()> {
 mod tests {
     use super::*;
     use serde_json::{json, Value};
+    use testkit::unreadable::while_unreadable;
 
     fn device(id: u64, size: u64, mounted: Option<&str>) -> Value {
         let part = json!({ "path": "/dev/x1", "type": "part", "size": size, "ro": false, "label": "PHOTOS", "mountpoints": [mounted] });
@@ -208,5 +211,17 @@ mod tests {
             finish_move(&places).expect("finished");
             assert_eq!((old.exists(), places.state(COPIED).exists()), (stays, false));
         }
+    }
+
+    #[test]
+    fn settings_that_cannot_be_read_do_not_put_the_content_on_the_card() {
+        let (_dir, places) = CardPaths::temporary();
+        let config = json!({ "ipfs_connector": { "embedded": { "data_folder": CONTENT } } });
+        std::fs::write(places.peer().service_json(), config.to_string()).expect("written");
+        std::fs::write(places.state(COPIED), "").expect("written");
+        while_unreadable(&places.peer().service_json(), || {
+            assert!(is_on_disk(&places).is_err() && finish_move(&places).is_err());
+        });
+        assert!(places.state(COPIED).exists(), "the move is finished later");
     }
 }

@@ -5,6 +5,7 @@ use crate::card::programs;
 use crate::card::settings::CardSettings;
 use data_encoding::HEXLOWER;
 
+use pinfold_base::lookup::{self, hint};
 use ring::pbkdf2;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroU32;
@@ -77,8 +78,8 @@ pub fn wifi_problems(settings: &CardSettings, places: &CardPaths) -> Vec<String>
 
 fn wifi_problem(settings: &CardSettings, places: &CardPaths) -> Option<String> {
     settings.wifi.as_ref()?;
-    let adapters = paths::files(&places.at("/sys/class/net"));
-    let adapters: Vec<_> = adapters.iter().filter(|path| path.join("phy80211").exists()).collect();
+    let adapters = lookup::list(&places.at("/sys/class/net")).unwrap_or_default();
+    let adapters: Vec<_> = adapters.iter().filter(|path| hint::exists(&path.join("phy80211"))).collect();
     if adapters.is_empty() {
         return Some(
             "pinfold.txt names a Wi-Fi network, but no Wi-Fi adapter was found: use a network cable".into(),

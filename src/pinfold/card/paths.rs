@@ -1,6 +1,7 @@
 //! Where things are on a card. `packaging/image/system` uses the same paths.
 
 use pinfold_base::error::{Context as _, Result};
+use pinfold_base::lookup;
 use pinfold_config::{PeerFolder, SERVICE_FOLDER};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -64,8 +65,14 @@ impl CardPaths {
 }
 
 /// The text of a small file; `None` if there is none.
+pub fn read_note(path: &Path) -> Result<Option<String>> {
+    let text = lookup::read_if_present(path)?.and_then(|bytes| String::from_utf8(bytes).ok());
+    Ok(text.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()))
+}
+
+/// Like [`read_note`], where a failed read may count as no text because nothing is overwritten for it.
 pub fn note(path: &Path) -> Option<String> {
-    Some(std::fs::read_to_string(path).ok()?.trim().to_owned()).filter(|text| !text.is_empty())
+    read_note(path).ok().flatten()
 }
 
 /// Removes a file or a whole folder, if it exists.
@@ -78,12 +85,4 @@ pub fn remove(path: &Path) -> Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.context(format!("removing {}", path.display())),
     }
-}
-
-/// The files in a folder, sorted; none if it is missing.
-pub fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut all: Vec<PathBuf> =
-        std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    all.sort();
-    all
 }

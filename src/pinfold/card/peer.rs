@@ -6,6 +6,7 @@ use crate::card::programs::{self, systemctl};
 use crate::card::web;
 use hyper::Method;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::process::Command;
@@ -63,10 +64,10 @@ pub fn set(places: &CardPaths, key: &str, value: &str) -> Result<()> {
 }
 
 /// The string at a key of the peer's service.json.
-pub fn setting(places: &CardPaths, key: &str) -> Option<String> {
-    let text = std::fs::read_to_string(places.peer().service_json()).ok()?;
-    let config: Value = serde_json::from_str(&text).ok()?;
-    Some(key.split('.').fold(&config, |section, name| &section[name]).as_str()?.to_owned())
+pub fn setting(places: &CardPaths, key: &str) -> Result<Option<String>> {
+    let text = lookup::read_if_present(&places.peer().service_json())?.unwrap_or_default();
+    let config: Value = serde_json::from_slice(&text).unwrap_or_default();
+    Ok(key.split('.').fold(&config, |section, name| &section[name]).as_str().map(str::to_owned))
 }
 
 pub fn get<T: DeserializeOwned>(places: &CardPaths, path: &str) -> Result<T> {

@@ -7,6 +7,7 @@ use crate::card::stage::SetupStage;
 use crate::card::{network, peer, programs};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
+use pinfold_base::lookup;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -27,9 +28,14 @@ pub fn run(places: &CardPaths) -> Result<()> {
 /// A number that distinguishes this board from others with the same image.
 fn id(places: &CardPaths) -> u16 {
     let file = places.state("id");
-    paths::note(&file).and_then(|text| text.parse().ok()).unwrap_or_else(|| {
+    let (saved, read) = match paths::read_note(&file) {
+        Ok(saved) => (saved, Ok(())),
+        Err(error) => (None, Err(error)),
+    };
+    saved.and_then(|text| text.parse().ok()).unwrap_or_else(|| {
         let id = pinfold_base::random::bytes().map_or(0, u16::from_be_bytes);
-        if let Err(error) = write_private(&file, id.to_string().as_bytes()) {
+        // After a failed read the file stays, so that the board gets its name back.
+        if let Err(error) = read.and_then(|()| write_private(&file, id.to_string().as_bytes())) {
             log::warn!(target: "service", "this board will have another name after its next start: {error}");
         }
         id
@@ -54,15 +60,21 @@ fn write_settings(places: &CardPaths, settings: &CardSettings, id: u16) -> Resul
 
 /// The files of this name that the owner has put on the boot partition, with whatever extension their editor
 /// added.
-fn requests(boot: &Path, name: &str) -> Vec<PathBuf> {
+fn requests(boot: &Path, name: &str) -> Result<Vec<PathBuf>> {
     let endings = ["", ".txt", ".txt.txt", ".rtf", ".txt.rtf"];
-    endings.iter().map(|ending| boot.join(format!("{name}{ending}"))).filter(|path| path.exists()).collect()
+    let mut found = Vec::new();
+    for path in endings.map(|ending| boot.join(format!("{name}{ending}"))) {
+        if lookup::exists(&path)? {
+            found.push(path);
+        }
+    }
+    Ok(found)
 }
 
 /// The files are removed last, so that a power cut repeats the reset rather than loses it.
 fn reset(places: &CardPaths) -> Result<()> {
-    let erase = requests(&places.boot(), "erase-everything");
-    let all = [requests(&places.boot(), "reset"), erase.clone()].concat();
+    let erase = requests(&places.boot(), "erase-everything")?;
+    let all = [requests(&places.boot(), "reset")?, erase.clone()].concat();
     if all.is_empty() {
         return Ok(());
     }
@@ -83,8 +95,8 @@ mod tests {
     fn ssh_and_wifi_are_off_unless_they_are_asked_for() {
         let (_dir, places) = CardPaths::temporary();
         write_settings(&places, &of("ssh-key = none"), id(&places)).expect("written");
-        assert_eq!(paths::files(&places.run("")), Vec::<PathBuf>::new());
-        assert_eq!(paths::files(&places.at("/run/systemd/network")).len(), 2);
+        assert_eq!(lookup::list(&places.run("")).unwrap(), Vec::<PathBuf>::new());
+        assert_eq!(lookup::list(&places.at("/run/systemd/network")).unwrap().len(), 2);
         assert_eq!(id(&places), id(&places));
     }
 

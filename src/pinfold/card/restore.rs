@@ -15,6 +15,7 @@ use crate::daemon::backup_jobs::child::{JobCommand, JobOutput};
 use crate::daemon::backup_jobs::reports;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::input::login;
+use pinfold_base::lookup;
 use pinfold_base::runtime;
 use pinfold_base::types::{Role, UserInfo};
 use pinfold_cluster::backup_jobs::{JobProgress, RestoreSummary, SharedProgress};
@@ -94,7 +95,7 @@ fn prepare(board: &Board, backup: &RestorableBackup) -> Result<()> {
         return Ok(());
     }
     // A join that failed may have got far enough for a cluster to count on this board's vote.
-    if !SetupStage::load(places).is_restoring() && places.peer().service_json().exists() {
+    if !SetupStage::load(places).is_restoring() && lookup::exists(&places.peer().service_json())? {
         peer::start(places)?;
         setup::is_alone(places)?.then_some(()).ok_or_else(restore_choices::has_cluster)?;
     }
@@ -103,7 +104,7 @@ fn prepare(board: &Board, backup: &RestorableBackup) -> Result<()> {
 }
 
 fn location(board: &Board) -> Result<ContentLocation> {
-    Ok(disks::survey(board, &devices::list()?).0)
+    Ok(disks::survey(board, &devices::list()?)?.0)
 }
 
 /// Deletes what has been restored. A disk that was chosen for the content stays chosen, if it is plugged in.
@@ -111,12 +112,12 @@ pub fn discard(board: &Board) -> Result<()> {
     let (places, folder) = (&board.places, board.places.peer());
     SetupStage::Restoring { backup: None }.save(places)?;
     peer::stop(places)?;
-    let mut unwanted = paths::files(folder.path());
+    let mut unwanted = lookup::list(folder.path())?;
     if location(board)? == ContentLocation::Disk {
         // The power may have failed just after the page was opened.
         programs::run(peer::command(places).arg("close"))?;
         unwanted.retain(|path| ![folder.service_json(), folder.identity_json()].contains(path));
-        unwanted.extend(paths::files(&places.at(disks::CONTENT)));
+        unwanted.extend(lookup::list(&places.at(disks::CONTENT))?);
     }
     unwanted.iter().try_for_each(|path| paths::remove(path))?;
     restore_report::clear(places)?;
@@ -129,7 +130,7 @@ pub fn discard(board: &Board) -> Result<()> {
 /// Runs `pinfold restore` as root, who can read the backup whoever owns it.
 fn run(board: &Board, backup: &RestorableBackup) -> Result<RestoreSummary> {
     let (places, _lock) = (&board.places, board.disks.lock());
-    let temporary = match disks::is_on_disk(places) {
+    let temporary = match disks::is_on_disk(places)? {
         true => places.at(CONTENT_MOUNT).join(TEMPORARY),
         false => places.state(TEMPORARY),
     };

@@ -74,7 +74,7 @@ pub fn begun(places: &CardPaths) -> Result<Option<String>> {
 
 pub fn list(board: &Board) -> Result<RestoreChoices> {
     let (begun, devices) = (begun(&board.places)?, devices::list()?);
-    let (spare, (content, disks)) = (disks::spare(board, &devices), disks::survey(board, &devices));
+    let (spare, (content, disks)) = (disks::spare(board, &devices), disks::survey(board, &devices)?);
     let mut backups = Vec::new();
     for disk in &spare {
         let with_content = disk.findings.backups.iter().filter(|(_, found)| found.has_content);

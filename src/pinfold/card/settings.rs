@@ -6,6 +6,7 @@
 use data_encoding::BASE64;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::{nearest::nearest, text};
+use pinfold_base::lookup::{self, hint};
 use pinfold_config::InviteToken;
 use pinfold_net::lan;
 use std::collections::HashSet;
@@ -56,17 +57,18 @@ pub struct CardSettings {
 impl CardSettings {
     pub fn read(boot: &Path) -> CardSettings {
         let mut settings = CardSettings::default();
-        if boot.join(MISNAMED).exists() {
+        if hint::exists(&boot.join(MISNAMED)) {
             settings
                 .problems
                 .push(format!("{MISNAMED} has one .txt too many: it was read anyway, after {FILE}"));
         }
-        if ["pinfold.rtf", "pinfold.txt.rtf"].iter().any(|name| boot.join(name).exists()) {
+        if ["pinfold.rtf", "pinfold.txt.rtf"].iter().any(|name| hint::exists(&boot.join(name))) {
             settings
                 .problems
                 .push(format!("a file ending in .rtf is not read: save it as plain text, named {FILE}"));
         }
-        for name in [FILE, MISNAMED].into_iter().filter(|name| boot.join(name).exists()) {
+        for name in [FILE, MISNAMED].into_iter().filter(|name| lookup::exists(&boot.join(name)) != Ok(false))
+        {
             match load(&boot.join(name)) {
                 Ok(text) => settings.take(name, &text),
                 Err(error) => settings.problems.push(format!("{name} was not used: {error}")),

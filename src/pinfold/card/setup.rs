@@ -8,6 +8,7 @@ use hyper::Method;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::percent;
+use pinfold_base::lookup;
 use pinfold_base::types::{ConsensusHealth, IdResponse, UserInfo};
 use pinfold_cluster::RecoveryStatus;
 use serde_json::{json, Value};
@@ -45,7 +46,8 @@ pub fn resume(board: &Arc<Board>) -> Result<()> {
 /// Gives the peer the name in pinfold.txt, and finishes a move to a disk.
 fn tidy(board: &Board) -> Result<Option<String>> {
     let places = &board.places;
-    if peer::setting(places, "cluster.peername").is_some_and(|name| name != board.name) {
+    // The name can wait for the next boot, but the peer must be started.
+    if matches!(peer::setting(places, "cluster.peername"), Ok(Some(name)) if name != board.name) {
         peer::set(places, "cluster.peername", &board.name)?;
         peer::stop(places)?;
     }
@@ -84,7 +86,7 @@ pub fn must_be_new(places: &CardPaths) -> Result<()> {
 
 /// Whoever starts or joins a cluster must not get the files that an unfinished restore has left.
 fn must_not_be_restoring(places: &CardPaths) -> Result<()> {
-    match SetupStage::load(places).is_restoring() {
+    match SetupStage::try_load(places)?.is_restoring() {
         true => Err(Error::conflict("this board has not finished a restore: repeat it on the board's set-up page, or start over there")),
         false => Ok(()),
     }
@@ -104,7 +106,7 @@ pub fn begin_cluster(
     begin_once(board, "Starting pinfold", now, move |board| {
         must_not_be_restoring(&board.places)?;
         open(board, |places| {
-            if SetupStage::load(places).has_kept_files() {
+            if SetupStage::try_load(places)?.has_kept_files() {
                 need_majority(board, &lost)?;
             }
             set_user(places, &name, &password).map(|()| name)
@@ -118,7 +120,7 @@ pub fn begin_join(board: &Arc<Board>, token: String, now: Option<i64>) -> Result
 
 /// Erases what a reset has kept, or an unfinished restore has left.
 pub fn begin_erasing(board: &Arc<Board>) -> Result<()> {
-    begin_once(board, ERASING, None, |board| match SetupStage::load(&board.places).is_restoring() {
+    begin_once(board, ERASING, None, |board| match SetupStage::try_load(&board.places)?.is_restoring() {
         true => restore::discard(board).map(|()| None),
         false => reset(board, true),
     })
@@ -175,7 +177,7 @@ fn need_majority(board: &Board, lost: &str) -> Result<()> {
 /// Creates the user, or sets a new password for one that exists from before a reset.
 pub fn set_user(places: &CardPaths, name: &str, password: &str) -> Result<()> {
     // Anyone may open this page, and only a reset lets them into a cluster that exists.
-    if !SetupStage::load(places).has_kept_files() && !is_alone(places)? {
+    if !SetupStage::try_load(places)?.has_kept_files() && !is_alone(places)? {
         return Err(Error::conflict("this board has already joined a cluster: restart it to finish that"));
     }
     let users: Vec<UserInfo> = peer::get(places, "/users")?;
@@ -191,7 +193,7 @@ pub fn set_user(places: &CardPaths, name: &str, password: &str) -> Result<()> {
 
 fn join(board: &Board, token: String, attempts: usize) -> Result<Option<String>> {
     must_not_be_restoring(&board.places)?;
-    let before = SetupStage::load(&board.places);
+    let before = SetupStage::try_load(&board.places)?;
     let kept = before.has_kept_files();
     SetupStage::Joining { token: token.clone(), kept }.save(&board.places)?;
     let is_transient = |error: &Error| matches!(error.kind(), Kind::Unavailable | Kind::Timeout);
@@ -239,7 +241,7 @@ pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
 fn erase(board: &Board) -> Result<Option<String>> {
     let places = &board.places;
     let mut message = None;
-    if SetupStage::load(places) == SetupStage::Leaving {
+    if SetupStage::try_load(places)? == SetupStage::Leaving {
         message = leave(places).err().map(|error| {
             format!("Everything is erased, but this board could not leave its cluster ({error}): remove it on another board's page.")
         });
@@ -249,7 +251,10 @@ fn erase(board: &Board) -> Result<Option<String>> {
     backup_disk::forget(places, &board.disks.lock())?;
     restore_report::clear(places)?;
     let others = [places.at(disks::CONTENT)].into_iter().chain(updates::owners_files(places));
-    paths::files(places.peer().path()).into_iter().chain(others).try_for_each(|path| paths::remove(&path))?;
+    lookup::list(places.peer().path())?
+        .into_iter()
+        .chain(others)
+        .try_for_each(|path| paths::remove(&path))?;
     rustix::fs::sync();
     SetupStage::New { kept: false }.save(places)?;
     Ok(message)
@@ -257,7 +262,7 @@ fn erase(board: &Board) -> Result<Option<String>> {
 
 /// Leaves the cluster, since a voter that just vanished could cost the others their majority.
 fn leave(places: &CardPaths) -> Result<()> {
-    if !places.peer().service_json().exists() {
+    if !lookup::exists(&places.peer().service_json())? {
         return Ok(());
     }
     peer::start(places)?;

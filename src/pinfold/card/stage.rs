@@ -34,11 +34,16 @@ pub enum SetupStage {
 impl SetupStage {
     /// A file that cannot be read counts as `Ready`: damage must not open the set-up page to anyone.
     pub fn load(places: &CardPaths) -> SetupStage {
-        match std::fs::read(places.state(FILE)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => SetupStage::New { kept: false },
-            read => {
-                read.ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(SetupStage::Ready)
-            }
+        SetupStage::try_load(places).unwrap_or(SetupStage::Ready)
+    }
+
+    /// For steps that cannot be taken back: only a damaged file counts as `Ready`.
+    pub fn try_load(places: &CardPaths) -> Result<SetupStage> {
+        let file = places.state(FILE);
+        match std::fs::read(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(SetupStage::New { kept: false }),
+            Err(error) => Err(Error::from_io(format!("reading {}", file.display()), &error)),
+            Ok(text) => Ok(serde_json::from_slice(&text).unwrap_or(SetupStage::Ready)),
         }
     }
 

@@ -7,6 +7,7 @@ use crate::card::{peer, programs};
 use crate::daemon::reason_to_stay;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup::hint;
 use pinfold_base::types::{ConsensusHealth, IdResponse};
 use serde::Deserialize;
 use std::os::unix::fs::PermissionsExt as _;
@@ -36,7 +37,7 @@ pub fn owners_files(places: &CardPaths) -> [PathBuf; 2] {
 
 /// Whether an update is installed and waits for a restart.
 pub fn is_pending(places: &CardPaths) -> bool {
-    places.run("restart-needed").exists()
+    hint::exists(&places.run("restart-needed"))
 }
 
 pub fn install(board: &Board, source: UpdateSource) -> Result<Option<String>> {
@@ -209,7 +210,7 @@ mod tests {
             let (_dir, places) = CardPaths::temporary();
             let (tree, system) = (format!("usr/lib/{folder}/broadcom/{tree}"), places.boot().join("b"));
             copy_kernel(&places, &arm_kernel(), &[&tree]).expect("copied");
-            assert_eq!(paths::files(&system).len(), names.len() + 2);
+            assert_eq!(pinfold_base::lookup::list(&system).unwrap().len(), names.len() + 2);
             for name in names {
                 assert_eq!(paths::note(&system.join(name)).as_ref(), Some(&tree));
             }

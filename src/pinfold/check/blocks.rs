@@ -3,6 +3,7 @@
 //! While a daemon is running, only the index is checked, because garbage collection moves blocks.
 
 use super::Findings;
+use pinfold_base::lookup;
 use pinfold_ipfs::embedded::survey::{self, BlockAt};
 use pinfold_state::store::lmdb::inspect;
 use std::path::Path;
@@ -17,8 +18,19 @@ pub(super) fn scan(
     progress: &mut dyn FnMut(u64, u64),
     findings: &mut Findings,
 ) -> (u64, u64) {
-    if !folder.join("data.mdb").exists() {
-        return (0, 0);
+    match lookup::exists(&folder.join("data.mdb")) {
+        Ok(true) => {}
+        Ok(false) => return (0, 0),
+        Err(error) => {
+            findings.add(
+                PART,
+                "file",
+                false,
+                error.message(),
+                "check the disk, and run this as the daemon's user",
+            );
+            return (0, 0);
+        }
     }
     let held = match inspect::hold(folder, beside) {
         Ok(held) => held,
@@ -59,4 +71,21 @@ pub(super) fn scan(
         findings.damage(PART, "accounts", what);
     }
     (blocks, right)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use testkit::unreadable::while_unreadable;
+
+    #[test]
+    fn a_store_that_cannot_be_reached_does_not_pass_for_an_empty_one() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let count_findings = || {
+            let mut findings = Findings::default();
+            scan(folder.path(), false, true, &mut |_, _| (), &mut findings);
+            findings.done().len()
+        };
+        assert_eq!((count_findings(), while_unreadable(folder.path(), count_findings)), (0, 1));
+    }
 }

@@ -18,6 +18,7 @@ mod state;
 
 use pinfold_base::advice::of;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::lookup;
 use pinfold_base::text::counted;
 use pinfold_config::{Config, Env, FolderLock, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::{self, StoreLocation};
@@ -201,7 +202,7 @@ pub fn examine(
         Err(error) => return Err(error),
     };
     let data = config.resolve(folder, &config.consensus.data_folder);
-    if !inspect::log_dir(&data).join("data.mdb").exists() && !data.join("state").is_dir() {
+    if !lookup::exists(&inspect::log_dir(&data).join("data.mdb"))? && !lookup::is_dir(&data.join("state"))? {
         return Err(Error::not_found(format!("{} contains no data: nothing to check", data.display())));
     }
     let mut report = examine_data(&data, lock.is_none());

@@ -10,6 +10,7 @@ use crate::daemon::{check_files, check_start};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error};
 use pinfold_base::input::text;
+use pinfold_base::lookup;
 use pinfold_config::edit::{self, Assignments, ConfigEdit};
 use pinfold_config::{
     self as config, Config, Env, KeyChange, KeyInfo, PeerFolder, PlannedUpgrade, MAX_FILE_BYTES,
@@ -109,7 +110,8 @@ fn standard_input() -> Outcome<String> {
 pub fn upgrade(folder: &PeerFolder, dry_run: bool, encoding: Encoding) -> Outcome {
     // A dry run needs no lock. Otherwise, lock before reading so that the file cannot change before it is
     // written.
-    let lock = if dry_run || !folder.path().is_dir() { None } else { Some(folder.lock("config upgrade")?) };
+    let lock =
+        if dry_run || !lookup::is_dir(folder.path())? { None } else { Some(folder.lock("config upgrade")?) };
     let plan = PlannedUpgrade::plan(folder)?;
     let path = folder.service_json();
     let mut out = encoding.text_out();

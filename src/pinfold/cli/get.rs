@@ -25,6 +25,7 @@ use bstr::BString;
 use hyper::Method;
 use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::input::raw;
+use pinfold_base::lookup;
 use staging::{is_folder, merge, overwrite, remove, StagingFolder};
 use std::ffi::OsStr;
 use std::fs;
@@ -108,7 +109,10 @@ pub fn get(ctl: &mut Ctl<'_>, args: &commands::Get) -> Outcome {
     };
     let done = download.run(archive, &staging, args.resume);
     drop(download.progress);
-    if done.is_err() && (args.resume || download.received >= WORTH_RESUMING) && staging.partial().exists() {
+    if done.is_err()
+        && (args.resume || download.received >= WORTH_RESUMING)
+        && lookup::exists(&staging.partial()) != Ok(false)
+    {
         writeln!(
             io::stderr(),
             "what has arrived is kept in {}; `get --resume` continues",
@@ -205,7 +209,7 @@ impl Download<'_> {
     }
 
     fn move_into_place(&self, unpacked: &Path) -> io::Result<()> {
-        if !self.force && fs::symlink_metadata(self.target).is_ok() {
+        if !self.force && lookup::if_present(fs::symlink_metadata(self.target))?.is_some() {
             return Err(io::Error::other("it appeared during the download; --force overwrites it"));
         }
         // The first pass finds conflicts before anything has changed.

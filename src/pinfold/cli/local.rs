@@ -220,7 +220,7 @@ fn init(
     let question = "The configuration file will be overwritten. Continue? [y/n]:";
     // Scripts expect ipfs-cluster-service to exit with 0 when the prompt gets no answer.
     let agrees = if program_name == ProgramName::Pinfold { must_agree } else { yes };
-    if init::would_overwrite(folder).is_some() && !args.force && !force && !agrees(question)? {
+    if init::would_overwrite(folder)?.is_some() && !args.force && !force && !agrees(question)? {
         return encoding.print_json(&json!({ "changed": false }));
     }
     let secret = if args.custom_secret {

@@ -13,6 +13,7 @@ use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::login::LOGIN_TOKEN_PREFIX;
 use pinfold_base::input::percent;
+use pinfold_base::lookup;
 use pinfold_base::password::MAX_PASSWORD;
 use pinfold_base::tls::{self, ServerTrust};
 use pinfold_base::{random, runtime};
@@ -81,7 +82,7 @@ fn end_login(login: &SavedLogin, trust: ServerTrust, globals: &Globals) -> bool 
 
 pub(super) fn logout(globals: &Globals, encoding: Encoding) -> Outcome {
     let (path, login) = (SavedLogin::path()?, SavedLogin::load().ok().flatten());
-    if path.exists() {
+    if lookup::exists(&path)? {
         std::fs::remove_file(&path).context(format!("removing {}", path.display()))?;
     }
     let is_revoked = login.as_ref().is_some_and(|login| end_login(login, login.trust(), globals));

@@ -18,6 +18,7 @@ use pinfold_api::rest::add::add_options;
 use pinfold_base::input::login::composed;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::raw;
+use pinfold_base::lookup::hint;
 use pinfold_base::types::{AddedOutput, RenamedPath};
 use pinfold_cluster::files::{ManifestEntry, ManifestHead};
 use pinfold_ipfs::car;
@@ -173,7 +174,7 @@ fn folder_roots(request: &AddRequest<'_>) -> Vec<String> {
         return vec![String::new()];
     }
     let folders =
-        sources.iter().filter(|source| matches!(source, UploadSource::Path(path, _) if path.is_dir()));
+        sources.iter().filter(|source| matches!(source, UploadSource::Path(path, _) if hint::is_dir(path)));
     folders.map(|source| raw::text(source.name())).collect()
 }
 

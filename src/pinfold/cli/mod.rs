@@ -95,6 +95,7 @@ use normalise::{CliRequest, UsageError};
 use output::{Encoding, Output};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::raw;
+use pinfold_base::lookup::hint;
 use pinfold_config::{self as configuration, Env, PeerFolder};
 use program_name::ProgramName;
 use std::ffi::OsString;
@@ -266,7 +267,7 @@ fn with_long_listing(
 fn daemon_if_configured(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliRequest {
     let words: Vec<String> = std::iter::once("daemon".to_owned()).chain(words.iter().cloned()).collect();
     match normalise::normalise(ProgramName::Service, &words, env) {
-        Ok(CliRequest::Run(run)) if folder_of(&run).is_some_and(|f| f.service_json().exists()) => {
+        Ok(CliRequest::Run(run)) if folder_of(&run).is_some_and(|f| hint::exists(&f.service_json())) => {
             CliRequest::Run(run)
         }
         _ => CliRequest::Nothing,

@@ -4,6 +4,7 @@
 //! Elsewhere the caller's umask applies, since scripts hand such files to other users.
 
 use pinfold_base::durable::folder_of;
+use pinfold_base::lookup;
 use pinfold_base::snap;
 use rustix::fs::Mode;
 use std::fs::{File, Permissions};
@@ -11,12 +12,13 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-/// If `output` is in a peer's folder, makes all that this process creates from now on private, and returns
-/// true.
+/// If `output` is or may be in a peer's folder, makes all that this process creates from now on private, and
+/// returns true.
 pub(super) fn protect(output: &Path) -> bool {
-    let Ok(folder) = folder_of(output).canonicalize() else { return false };
+    let folder = folder_of(output);
+    let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
     let is_in_snap = snap::folder().is_some_and(|common| folder.starts_with(folder_of(&common)));
-    let is_private = is_in_snap || folder.join("identity.json").symlink_metadata().is_ok();
+    let is_private = is_in_snap || lookup::is_taken(&folder.join("identity.json")) != Ok(false);
     if is_private {
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
     }

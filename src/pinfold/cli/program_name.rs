@@ -8,6 +8,7 @@ use super::client::hosts::DEFAULT_HOST;
 use super::globals::Globals;
 use super::table::{self, Command, CommandSide};
 use pinfold_base::advice::{quoted, AdviceAudience, CommandContext};
+use pinfold_base::lookup::hint;
 use pinfold_config::SERVICE_FOLDER;
 use std::path::{Path, PathBuf};
 
@@ -52,7 +53,10 @@ impl ProgramName {
             return folder;
         }
         let (own, service) = (self.default_folder(), Path::new(SERVICE_FOLDER));
-        match self == ProgramName::Pinfold && service.is_dir() && !own.join("service.json").exists() {
+        match self == ProgramName::Pinfold
+            && hint::is_dir(service)
+            && !hint::exists(&own.join("service.json"))
+        {
             true => service.to_owned(),
             false => own,
         }
@@ -70,7 +74,7 @@ impl ProgramName {
     pub fn client_reader(self, globals: &Globals) -> AdviceAudience {
         let folder = ProgramName::Pinfold.usual_folder();
         let default = CommandContext::Host(DEFAULT_HOST.into());
-        let pinfolds = match folder.join("service.json").is_file() {
+        let pinfolds = match hint::is_file(&folder.join("service.json")) {
             true => CommandContext::folder(&folder),
             false => default.clone(),
         };

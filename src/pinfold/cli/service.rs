@@ -17,6 +17,7 @@ use super::output::Encoding;
 use super::{port80, questions, state};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup::hint;
 use pinfold_config::{reach, Config, Env, PeerFolder, SERVICE_FOLDER};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -187,7 +188,7 @@ impl ServiceFolder<'_> {
 
     /// Whether systemd runs this peer.
     fn is_managed(&self) -> bool {
-        Path::new(SYSTEMD).is_dir() && try_systemctl(&["cat", &self.unit])
+        hint::is_dir(Path::new(SYSTEMD)) && try_systemctl(&["cat", &self.unit])
     }
 
     /// If the peer is closed to other machines, opens it and restarts the service. Returns whether it did.

@@ -23,6 +23,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::lookup;
 use pinfold_base::runtime;
 use pinfold_base::text::counted;
 use pinfold_cluster::founding::{read_record, BootstrapResponder};
@@ -166,7 +167,11 @@ impl StartContext<'_> {
         }
         self.responder.is_fresh().await;
         let mut known = others(&self.config.cluster.bootstrap);
-        let remembered = others(&self.folder.read_peerstore().map_or_else(|_| Vec::new(), |(all, _)| all));
+        let remembered = match self.folder.remembered_peers() {
+            // It may name a cluster, beside which this peer would found another.
+            Err(error) if known.is_empty() => return Err(error),
+            read => others(&read.unwrap_or_default()),
+        };
         if !known.is_empty() {
             // The configured peers may be gone, so try those in the peerstore too.
             known.extend(remembered.into_iter().filter(|a| split_p2p(a).is_ok()));
@@ -389,7 +394,7 @@ impl StartContext<'_> {
     /// Keeps a removed peer from rejoining by itself, for example when systemd restarts it.
     fn not_removed(&self) -> Result<()> {
         let note = self.folder.path().join(REMOVED);
-        if !note.exists() {
+        if !lookup::exists(&note)? {
             return Ok(());
         }
         Err(Error::conflict(here(format!(

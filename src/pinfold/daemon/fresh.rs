@@ -115,7 +115,7 @@ async fn make_ready(
     let (config, _) = Config::load(folder, env)?;
     let to = destination(folder, &invite, Some(&config), (asked, fresh), env).await?;
     let same = config.cluster.secret.psk() == to.secret.psk();
-    if !same && !is_of(folder, &config, &invite) {
+    if !same && !is_of(folder, &config, &invite)? {
         let switched = Some(switch::switch(folder, &to, fresh, asked.force, env)?);
         open_page(false)?;
         return Ok(PreparedFolder { invited: to.peers, switched });
@@ -132,9 +132,9 @@ async fn make_ready(
 }
 
 /// Whether the data of a peer belongs to the cluster of this token.
-fn is_of(folder: &PeerFolder, config: &Config, invite: &InviteToken) -> bool {
+fn is_of(folder: &PeerFolder, config: &Config, invite: &InviteToken) -> Result<bool> {
     let data = config.resolve(folder, &config.consensus.data_folder);
-    invite.cluster_id != 0 && cluster_of(&data) == invite.cluster_id
+    Ok(invite.cluster_id != 0 && cluster_of(&data)? == invite.cluster_id)
 }
 
 /// Resolves a token to its cluster's secret and peers, redeeming the invitation if necessary. `known` is the
@@ -154,7 +154,10 @@ async fn destination(
     let own = known.map(|config| &config.cluster.secret);
     let new = Config::default();
     let name = &known.unwrap_or(&new).cluster.peername;
-    let member = known.filter(|config| is_of(folder, config, invite));
+    let member = match known {
+        Some(config) if is_of(folder, config, invite)? => Some(config),
+        _ => None,
+    };
     let witness = fresh.witness || member.is_some_and(|config| config.consensus.witness);
     // A service may be restarted with the token that it originally joined with.
     if let Some(own) = own.filter(|own| own.psk().is_some_and(|own| Invitation::key(id, &own) == *key)) {

@@ -10,6 +10,7 @@
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::lookup;
 use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_net::split_p2p;
 use pinfold_raft::{bootstrap, StartMode};
@@ -74,7 +75,7 @@ pub fn state_import(
     let _lock = folder.lock("state import")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
-    let known = known_peers(&folder.clone().with_peerstore(&config.cluster.peerstore_file), &identity);
+    let known = known_peers(&folder.clone().with_peerstore(&config.cluster.peerstore_file), &identity)?;
     let set = |n: i32| (n != 0).then_some(n);
     let options = transfer::ImportOptions {
         replication_min: set(overrides.replication_min),
@@ -86,7 +87,7 @@ pub fn state_import(
     };
     let data = config.resolve(folder, &config.consensus.data_folder);
     let fresh = data.with_extension("importing");
-    if fresh.exists() {
+    if lookup::exists(&fresh)? {
         std::fs::remove_dir_all(&fresh)
             .context(format!("cannot remove the unfinished import {}", fresh.display()))?;
     }
@@ -191,7 +192,7 @@ fn begin_after(log: &mut store::LmdbLog, at: Applied) -> Result<()> {
 
 /// Puts the new data in place of the old.
 fn replace(data: &Path, fresh: &Path, keep: usize) -> Result<Option<PathBuf>> {
-    let rotated = if data.exists() { rotate::rotate(data, keep)? } else { None };
+    let rotated = rotate::rotate(data, keep)?;
     std::fs::rename(fresh, data).context(format!("cannot move the imported state to {}", data.display()))?;
     // Without this a power cut could leave neither name, and a peer that thinks it is new.
     pinfold_base::durable::sync_folder(data.parent().unwrap_or(data))?;
@@ -199,10 +200,10 @@ fn replace(data: &Path, fresh: &Path, keep: usize) -> Result<Option<PathBuf>> {
 }
 
 /// This peer and those in its peerstore, which are expected to rejoin.
-fn known_peers(folder: &PeerFolder, identity: &Identity) -> BTreeSet<PeerId> {
-    let kept = folder.read_peerstore().map(|(addresses, _)| addresses).unwrap_or_default();
+fn known_peers(folder: &PeerFolder, identity: &Identity) -> Result<BTreeSet<PeerId>> {
+    let kept = folder.remembered_peers()?;
     let kept = kept.iter().filter_map(|address| split_p2p(address).ok()).map(|(peer, _)| peer);
-    kept.chain([identity.peer_id()]).collect()
+    Ok(kept.chain([identity.peer_id()]).collect())
 }
 
 /// Creates the data directory of a one-peer cluster with exactly these pins, and returns their number. The

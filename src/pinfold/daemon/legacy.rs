@@ -12,6 +12,7 @@
 
 use pinfold_base::advice::{of, quoted};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use pinfold_config::PeerFolder;
 use pinfold_state::store::rotate;
 use std::path::{Path, PathBuf};
@@ -23,37 +24,36 @@ const FOLDERS: &[&str] =
 const MARKS: &[&str] = &["raft.db", "snapshots", "MANIFEST", "CURRENT", "KEYREGISTRY"];
 
 /// Whether this peer has data of its own.
-fn has_own(data: &Path) -> bool {
-    data.join("log").is_dir() || data.join("state").is_dir()
+fn has_own(data: &Path) -> Result<bool> {
+    Ok(lookup::is_dir(&data.join("log"))? || lookup::is_dir(&data.join("state"))?)
 }
 
 /// Whether this folder is one of the Go program's stores.
-fn is_old(folder: &Path) -> bool {
-    let Ok(entries) = std::fs::read_dir(folder) else { return false };
-    let mut names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+fn is_old(folder: &Path) -> Result<bool> {
+    let paths = lookup::list(folder)?;
+    let mut names = paths.iter().filter_map(|path| path.file_name()?.to_str());
     // LevelDB and Pebble number their manifests.
-    names.any(|name| MARKS.contains(&name.as_str()) || name.starts_with("MANIFEST-"))
+    Ok(names.any(|name| MARKS.contains(&name) || name.starts_with("MANIFEST-")))
 }
 
 /// The folders that contain ipfs-cluster data, starting with our own data folder.
-fn old(folder: &PeerFolder, data: &Path) -> Vec<PathBuf> {
-    let mut found = vec![data.to_owned()];
-    for name in FOLDERS {
-        let path = folder.path().join(name);
-        if !found.contains(&path) {
+fn old(folder: &PeerFolder, data: &Path) -> Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    let others = FOLDERS.iter().map(|name| folder.path().join(name)).filter(|path| path != data);
+    for path in std::iter::once(data.to_owned()).chain(others) {
+        if is_old(&path)? && !has_own(&path)? {
             found.push(path);
         }
     }
-    found.retain(|path| is_old(path) && !has_own(path));
-    found
+    Ok(found)
 }
 
 /// Fails if there is ipfs-cluster data but none of our own.
 pub(crate) fn refuse(folder: &PeerFolder, data: &Path) -> Result<()> {
-    if has_own(data) {
+    if has_own(data)? {
         return Ok(());
     }
-    let found = old(folder, data);
+    let found = old(folder, data)?;
     let Some(path) = found.first() else { return Ok(()) };
     Err(Error::conflict(of(
         folder.path(),
@@ -74,7 +74,7 @@ pub(super) fn before_start(folder: &PeerFolder, data: &Path, keep: usize, joins:
     if !joins {
         return refuse(folder, data);
     }
-    if !has_own(data) && is_old(data) {
+    if !has_own(data)? && is_old(data)? {
         put_aside(data, keep)?;
     }
     Ok(())
@@ -82,7 +82,7 @@ pub(super) fn before_start(folder: &PeerFolder, data: &Path, keep: usize, joins:
 
 /// `state cleanup`: moves our data and the Go program's aside.
 pub(super) fn clean_up(folder: &PeerFolder, data: &Path, keep: usize) -> Result<()> {
-    for path in old(folder, data) {
+    for path in old(folder, data)? {
         put_aside(&path, keep)?;
     }
     rotate::rotate(data, keep).map(drop)
@@ -99,6 +99,7 @@ fn put_aside(path: &Path, keep: usize) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use testkit::unreadable::while_unreadable;
 
     fn folder() -> (tempfile::TempDir, PeerFolder, PathBuf) {
         let dir = tempfile::tempdir().expect("folder");
@@ -167,5 +168,13 @@ mod tests {
         let data = dir.path().join("disk/data");
         make(&data, "raft.db");
         assert!(before_start(&folder, &data, 6, false).expect_err("old").message().contains("disk/data"));
+    }
+
+    #[test]
+    fn a_store_that_cannot_be_listed_is_not_ignored() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (folder, store) = (PeerFolder::new(dir.path()), dir.path().join("pebble"));
+        std::fs::create_dir(&store).expect("a folder");
+        assert!(while_unreadable(&store, || refuse(&folder, &dir.path().join("raft"))).is_err());
     }
 }

@@ -9,6 +9,7 @@
 //! the disk is back.
 
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup::hint;
 use pinfold_base::runtime;
 use pinfold_config::{Config, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::mounts;
@@ -62,7 +63,7 @@ pub fn remote(config: &Config, folder: &PeerFolder) -> Vec<RemoteFolder> {
     let found = places.into_iter().filter_map(|(name, key, database)| {
         let path = config.resolve(folder, name);
         let kind = mounts::remote(&path)?;
-        Some(RemoteFolder { used: path.join(database).exists(), path, kind, key })
+        Some(RemoteFolder { used: hint::exists(&path.join(database)), path, kind, key })
     });
     found.collect()
 }

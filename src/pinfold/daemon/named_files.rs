@@ -4,6 +4,7 @@ use super::legacy;
 use pinfold_api::http::tls;
 use pinfold_base::durable::folder_of;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolder, SwarmKey};
 
 /// Checks the TLS certificates and keys, the swarm key, the identity if there is one, and the folders of the
@@ -17,7 +18,7 @@ pub fn check_files(config: &Config, folder: &PeerFolder) -> Result<()> {
     if matches!(config.ipfs, IpfsSection::Embedded(_)) && !config.consensus.witness {
         SwarmKey::of_node(config, folder)?;
     }
-    if folder.identity_json().exists() {
+    if lookup::exists(&folder.identity_json())? {
         Identity::load(folder, Some(config), &Env::process())?;
     }
     check_access_logs(config, folder)
@@ -27,7 +28,7 @@ pub fn check_files(config: &Config, folder: &PeerFolder) -> Result<()> {
 pub fn check_access_logs(config: &Config, folder: &PeerFolder) -> Result<()> {
     for (key, name) in config.access_logs() {
         let Some(path) = folder.file(name) else { continue };
-        if !folder_of(&path).is_dir() {
+        if !lookup::is_dir(folder_of(&path))? {
             return Err(Error::not_found(format!(
                 "{key} is {}, and its folder does not exist: make the folder, or name another file",
                 path.display()
@@ -40,7 +41,7 @@ pub fn check_access_logs(config: &Config, folder: &PeerFolder) -> Result<()> {
 /// Checks the folder's files for anything that would keep the peer from starting.
 pub fn check_start(config: &Config, folder: &PeerFolder) -> Result<()> {
     check_files(config, folder)?;
-    if !folder.identity_json().exists() && config.old_identity.is_none() {
+    if !lookup::exists(&folder.identity_json())? && config.old_identity.is_none() {
         Identity::load(folder, None, &Env::process())?;
     }
     check_old_data(config, folder)

@@ -4,6 +4,7 @@
 use super::{enter, legacy};
 use crate::compat::upgrade;
 use pinfold_base::error::Result;
+use pinfold_base::lookup;
 use pinfold_config::{self as config, reach, Config, Env, PeerFolder};
 use pinfold_raft::recover;
 use pinfold_state::store::{self, LogStore as _, StateStore};
@@ -38,7 +39,7 @@ pub fn state_export(folder: &PeerFolder, out: &mut dyn Write) -> Result<u64> {
     let (config, _lock) = stopped(folder, "state export")?;
     let data = config.resolve(folder, &config.consensus.data_folder);
     legacy::refuse(folder, &data)?;
-    if !data.exists() {
+    if !lookup::exists(&data)? {
         return Ok(0);
     }
     let state = replayed(&data).map_err(|error| upgrade::explain(error, folder, &data))?;

@@ -3,6 +3,7 @@
 
 use super::{notify, recover, DaemonOptions, RunMode};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup::hint;
 use pinfold_base::runtime;
 use pinfold_cluster::{Cluster, Principal};
 use pinfold_config::PeerFolder;
@@ -49,7 +50,7 @@ impl RecoveryOrder {
 
 /// A command that runs this program, even if an upgrade has replaced its file.
 pub(super) fn own_program() -> Command {
-    let path = std::env::current_exe().ok().filter(|path| path.exists());
+    let path = std::env::current_exe().ok().filter(|path| hint::exists(path));
     let mut command = Command::new(path.unwrap_or_else(|| "/proc/self/exe".into()));
     command.arg0("pinfold").env_remove(ORDER);
     command

@@ -337,7 +337,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         ipfs: ipfs.clone(),
         settings: build::settings(&config, &folder),
         workers,
-    });
+    })?;
     members.complete.store(true, Ordering::Release);
     let keys = keys::KeyUpdater {
         folder: folder.clone(),

@@ -14,6 +14,7 @@ use libp2p::Multiaddr;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::durable::{self, write_private};
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use pinfold_base::text::counted;
 use pinfold_config::init::{self, SWARM_KEY};
 use pinfold_config::{reach, Config, Env, IpfsSection, PeerFolder, Secret};
@@ -145,7 +146,7 @@ pub(super) fn open_folder(folder: &PeerFolder, peers: &[Multiaddr]) -> Result<()
 /// Summarises the peer's existing data, including all committed entries. The caller holds the folder's lock.
 fn own(folder: &PeerFolder, data: &Path) -> Result<ExistingData> {
     legacy::refuse(folder, data)?;
-    if !data.exists() {
+    if !lookup::exists(data)? {
         return Ok(ExistingData::Nothing);
     }
     let state = offline::replayed(data).map_err(|error| error.context("checking this peer's own cluster"))?;
@@ -194,7 +195,7 @@ impl SwitchedFolder {
         let path = self.folder.path().join(SWARM_KEY);
         match &self.swarm_key {
             SwarmKeyChange::Replaced(previous) => write_private(&path, previous),
-            SwarmKeyChange::Created if path.exists() => {
+            SwarmKeyChange::Created if lookup::exists(&path)? => {
                 std::fs::remove_file(&path).context(format!("removing {}", path.display()))
             }
             SwarmKeyChange::Created | SwarmKeyChange::Untouched => Ok(()),
@@ -204,7 +205,7 @@ impl SwitchedFolder {
     fn restore_data(&self) -> Result<()> {
         let Some(rotated) = &self.rotated else { return Ok(()) };
         let doing = || format!("putting {} back", self.data.display());
-        if self.data.exists() {
+        if lookup::exists(&self.data)? {
             // Safe to delete: this attempt created the folder after moving the original away.
             std::fs::remove_dir_all(&self.data).context(doing())?;
         }

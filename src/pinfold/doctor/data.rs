@@ -6,6 +6,8 @@
 use super::Finding;
 use crate::daemon::check_old_data;
 use pinfold_base::advice::{command, of};
+use pinfold_base::lookup;
+use pinfold_base::{Error, Kind};
 use pinfold_config::{Config, PeerFolder};
 use pinfold_state::store::lmdb::inspect;
 use pinfold_state::store::pages::PageFile;
@@ -21,10 +23,21 @@ pub(super) fn check(folder: &PeerFolder, config: &Config, findings: &mut Vec<Fin
         findings.push(Finding::fail("data", error.to_string(), ""));
     }
     let data = config.resolve(folder, &config.consensus.data_folder);
-    let state = inspect::state_dir(&data).ok().flatten();
+    let unreadable =
+        |error: Error| Finding::fail("data", error.to_string(), command(folder.path(), "state check"));
+    let state = match inspect::state_dir(&data) {
+        Ok(state) => state,
+        Err(error) if error.kind() == Kind::Corrupt => None,
+        Err(error) => return findings.push(unreadable(error)),
+    };
     let dirs: Vec<_> = [Some(inspect::log_dir(&data)), state].into_iter().flatten().collect();
     let mut intact = 0;
-    for file in dirs.iter().map(|dir| dir.join("data.mdb")).filter(|file| file.exists()) {
+    for file in dirs.iter().map(|dir| dir.join("data.mdb")) {
+        match lookup::exists(&file) {
+            Ok(true) => {}
+            Ok(false) => continue,
+            Err(error) => return findings.push(unreadable(error)),
+        }
         let mut fault = None;
         for look in 0..MAX_ATTEMPTS {
             if look > 0 {

@@ -4,6 +4,7 @@
 //! an unnamed file (`O_TMPFILE`), which leaves nothing behind even after a crash.
 
 use super::{quoted, Finding};
+use pinfold_base::lookup::hint;
 use pinfold_config::{ByteSize, Config, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::mounts::{self, MountHealth};
 use rustix::fs::{statvfs, OFlags, StatVfsMountFlags};
@@ -30,7 +31,7 @@ pub(super) fn check(folder: &PeerFolder, config: &Config, findings: &mut Vec<Fin
     if let IpfsSection::Embedded(node) = &config.ipfs {
         let blocks = config.resolve(folder, &node.data_folder);
         let other = |path: &Path| path.metadata().map(|m| m.dev()).ok();
-        if blocks.is_dir() && other(&blocks) != other(folder.path()) {
+        if hint::is_dir(&blocks) && other(&blocks) != other(folder.path()) {
             places.push((blocks, node.storage_max.limit().unwrap_or(0)));
         } else {
             places[0].1 = node.storage_max.limit().unwrap_or(0);

@@ -3,6 +3,7 @@
 use super::daemon::DaemonReport;
 use super::{quoted, Finding};
 use pinfold_base::advice::service_log;
+use pinfold_base::lookup;
 use pinfold_base::runtime;
 use pinfold_config::{Config, EmbeddedSection, IpfsHttpConfig, IpfsSection, Network, PeerFolder, SwarmKey};
 use pinfold_ipfs::kubo::Kubo;
@@ -128,7 +129,7 @@ fn embedded(
     let blocks = config.resolve(folder, &node.data_folder);
     let place = StoreLocation { blocks: blocks.clone(), home: folder.path().to_owned() };
     match report.map(|report| &report.ipfs) {
-        Some(Err(_)) | None if blocks.is_dir() != blocks.exists() => {
+        Some(Err(_)) | None if blocks.metadata().is_ok_and(|found| !found.is_dir()) => {
             let what = format!("{} should be the folder for blocks, but is a file", blocks.display());
             findings.push(Finding::fail("ipfs", what, format!("mv {0} {0}.aside", quoted(&blocks))));
         }
@@ -145,13 +146,15 @@ fn embedded(
             )),
         },
         Some(Ok(id)) => findings.push(Finding::ok("ipfs", format!("the embedded node runs: {id}"))),
-        None => findings.push(match removable::check_present(&place) {
-            Err(cause) => without_disk(cause.message()),
-            Ok(()) if blocks.exists() => {
-                Finding::ok("ipfs", format!("the embedded node keeps its blocks in {}", blocks.display()))
-            }
-            Ok(()) => Finding::ok("ipfs", "the embedded node has no blocks yet"),
-        }),
+        None => {
+            findings.push(match removable::check_present(&place).and_then(|()| lookup::exists(&blocks)) {
+                Err(cause) => without_disk(cause.message()),
+                Ok(true) => {
+                    Finding::ok("ipfs", format!("the embedded node keeps its blocks in {}", blocks.display()))
+                }
+                Ok(false) => Finding::ok("ipfs", "the embedded node has no blocks yet"),
+            })
+        }
     }
     if node.network == Network::Private && !node.swarm_key_file.is_empty() {
         let path = config.resolve(folder, &node.swarm_key_file);

@@ -5,6 +5,7 @@ use crate::daemon::check_access_logs;
 use pinfold_api::http::tls;
 use pinfold_base::advice::{command, of};
 use pinfold_base::clock::Timestamp;
+use pinfold_base::lookup::{self, hint};
 use pinfold_base::snap;
 use pinfold_base::tls::CertificateState;
 use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolder};
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 pub(super) fn check(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Config>) {
     let mut findings = Vec::new();
     let at = folder.path();
-    if !folder.path().is_dir() {
+    if lookup::is_dir(folder.path()) == Ok(false) {
         findings.push(Finding::fail(
             "folder",
             format!("{} does not exist: there is no peer here", folder.path().display()),
@@ -28,7 +29,7 @@ pub(super) fn check(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Con
         Err(error) => {
             let fix = if snap::is_roots_folder(at) {
                 format!("sudo {}", command(at, "doctor"))
-            } else if folder.service_json().exists() {
+            } else if hint::exists(&folder.service_json()) {
                 editor(folder)
             } else {
                 command(at, "up")
@@ -121,7 +122,8 @@ fn secret(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
 
 fn identity(folder: &PeerFolder, config: &Config, env: &Env, findings: &mut Vec<Finding>) {
     let file = folder.identity_json();
-    if !file.exists() && config.old_identity.is_some() {
+    let is_missing = lookup::exists(&file) == Ok(false);
+    if is_missing && config.old_identity.is_some() {
         findings.push(Finding::ok(
             "identity",
             "it is still in service.json; the daemon will copy it to identity.json",
@@ -130,7 +132,7 @@ fn identity(folder: &PeerFolder, config: &Config, env: &Env, findings: &mut Vec<
     }
     findings.push(match Identity::load(folder, None, env) {
         Ok((identity, _)) => Finding::ok("identity", format!("this is peer {}", identity.peer_id())),
-        Err(error) if !file.exists() => Finding::fail(
+        Err(error) if is_missing => Finding::fail(
             "identity",
             error.to_string(),
             format!(

@@ -22,6 +22,7 @@ use crate::store::Applied;
 use pinfold_base::advice::here;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +87,7 @@ fn backup_name(data: &Path, format: u32) -> Result<PathBuf> {
 
 /// Fails if the data folder is missing because an upgrade was interrupted.
 pub(crate) fn refuse_cut_off(data: &Path) -> Result<()> {
-    if data.exists() || !finished(data).exists() {
+    if lookup::exists(data)? || !lookup::exists(&finished(data))? {
         return Ok(());
     }
     Err(Error::version(here(format!(
@@ -119,15 +120,15 @@ pub fn plan(data: &Path, options: &StoreOptions) -> Result<UpgradeNeed> {
 /// the current format, the staging folder holds the old data and becomes the backup; otherwise it is removed.
 fn settle(data: &Path, options: &StoreOptions) -> Result<Option<PathBuf>> {
     let (staging, copy) = (staging(data), finished(data));
-    if !staging.exists() && !copy.exists() {
+    if !lookup::exists(&staging)? && !lookup::exists(&copy)? {
         return Ok(None);
     }
-    if copy.exists() && !data.exists() {
+    if lookup::exists(&copy)? && !lookup::exists(data)? {
         rename(&copy, data)?;
     }
     let current = lmdb::summarise(data, options)?.is_some_and(|now| now.format == lmdb::FORMAT);
     let mut backup = None;
-    if current && staging.exists() {
+    if current && lookup::exists(&staging)? {
         // Never delete it unchecked: it may be the only copy of the old data.
         let other = lmdb::summarise(&staging, options).context(format!(
             "{} is left from an earlier upgrade; move it away if you do not need it",

@@ -19,7 +19,8 @@ use super::lmdb::{self, LmdbLog, LmdbState, StoreOptions};
 use super::swap::{self, beside, rename};
 use super::{files, LogStore};
 use pinfold_base::durable;
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::lookup;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -83,24 +84,26 @@ fn read_note(data: &Path) -> Result<Option<RecoveryNote>> {
     Ok(Some(note))
 }
 
-/// The cluster id in a data folder's log; 0 if the log is missing or unreadable.
-#[must_use]
-pub fn cluster_of(data: &Path) -> u64 {
+/// The cluster id in a data folder's log; 0 if the log is missing, damaged or of another format.
+pub fn cluster_of(data: &Path) -> Result<u64> {
     let log = data.join("log");
-    if !log.join("data.mdb").exists() {
-        return 0;
+    if !lookup::exists(&log.join("data.mdb"))? {
+        return Ok(0);
     }
-    lmdb::open_log(&log, &StoreOptions::default()).map_or(0, |log| log.incarnation().cluster_id)
+    match lmdb::open_log(&log, &StoreOptions::default()) {
+        Err(error) if matches!(error.kind(), Kind::Corrupt | Kind::Version) => Ok(0),
+        opened => Ok(opened?.incarnation().cluster_id),
+    }
 }
 
 /// Cleans up after an interrupted recovery, if there was one, and logs the result. Runs when the daemon
 /// starts and before each recovery.
 pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
     let (staging, copy) = (staging(data), finished(data));
-    if !staging.exists() && !copy.exists() {
+    if !lookup::exists(&staging)? && !lookup::exists(&copy)? {
         return Ok(None);
     }
-    if copy.exists() && !data.exists() {
+    if lookup::exists(&copy)? && !lookup::exists(data)? {
         // Between the two renames: the survivor's data has its backup's name already.
         rename(&copy, data)?;
         durable::sync_folder(durable::folder_of(data))?;
@@ -113,7 +116,7 @@ pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
             return Ok(Some(InterruptedRecovery::Finished(backup)));
         }
     }
-    if !data.exists() {
+    if !lookup::exists(data)? {
         // A recovery cannot cause this, and the staging folder may be the only data left.
         return Err(Error::conflict(format!(
             "{} is gone, but {} remains from a recovery: decide which of them you want, and move it to that name",
@@ -121,11 +124,16 @@ pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
             staging.display()
         )));
     }
-    let note = read_note(data)?;
-    let settled = match note.filter(|note| staging.exists() && cluster_of(&staging) == note.from) {
-        Some(note) => {
+    let staged_cluster = || {
+        cluster_of(&staging).context(format!(
+            "{} is left from a recovery; move it away if it stays unreadable",
+            staging.display()
+        ))
+    };
+    let settled = match read_note(data)? {
+        Some(note) if lookup::exists(&staging)? && staged_cluster()? == note.from => {
             let mut backup = durable::folder_of(data).join(&note.backup);
-            if backup.exists() {
+            if lookup::exists(&backup)? {
                 backup = swap::backup_name(data, BACKUP)?;
             }
             rename(&staging, &backup)?;
@@ -135,7 +143,7 @@ pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
             );
             InterruptedRecovery::Finished(backup)
         }
-        None => {
+        _ => {
             log::warn!(
                 "store: a recovery was interrupted before it changed anything: {} is unchanged",
                 data.display()
@@ -227,6 +235,7 @@ mod tests {
     use super::swap::fixture::{self, names, opens, TINY};
     use super::*;
     use crate::store;
+    use testkit::unreadable::while_unreadable;
 
     const OLD: u64 = 7;
     const NEW: u64 = 8;
@@ -322,7 +331,7 @@ mod tests {
             let rest: &[&str] = if cluster == OLD { &["raft"] } else { &["raft", "raft.before-recover.0"] };
             assert_eq!(names(&data), rest, "{when}");
             if cluster == NEW {
-                assert_eq!(cluster_of(&beside(&data, ".before-recover.0")), OLD, "{when}");
+                assert_eq!(cluster_of(&beside(&data, ".before-recover.0")), Ok(OLD), "{when}");
             }
         }
     }
@@ -334,5 +343,18 @@ mod tests {
         let error = swap::check_space(&data, u64::MAX / 2, "the recovery").expect_err("full");
         assert!(error.message().starts_with("the recovery keeps the old data"), "{error}");
         assert_eq!(names(&data), ["raft"]);
+    }
+
+    #[test]
+    fn old_data_that_cannot_be_read_is_not_taken_for_a_half_made_copy() {
+        let dir = tempfile::tempdir().expect("folder");
+        let data = survivor(&dir);
+        let backup = begin(&data).finish(OLD, NEW).expect("finished");
+        rename(&backup, &staging(&data)).expect("not yet moved");
+        for file in ["log/data.mdb", "log/lock.mdb"] {
+            assert!(while_unreadable(&staging(&data).join(file), || settle(&data)).is_err(), "{file}");
+        }
+        assert_eq!(settle(&data), Ok(Some(InterruptedRecovery::Finished(backup.clone()))));
+        assert_eq!(opens(&backup), OLD);
     }
 }

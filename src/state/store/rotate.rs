@@ -6,6 +6,8 @@
 use super::files;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// How many numbers beyond `keep` are checked for folders left over from a higher setting.
@@ -14,6 +16,16 @@ fn old(dir: &Path, number: usize) -> PathBuf {
     let mut name = dir.as_os_str().to_os_string();
     name.push(format!(".old.{number}"));
     PathBuf::from(name)
+}
+
+/// The first of these numbers that has no folder, or else their end.
+fn first_gap(dir: &Path, numbers: Range<usize>) -> Result<usize> {
+    for number in numbers.clone() {
+        if !lookup::exists(&old(dir, number))? {
+            return Ok(number);
+        }
+    }
+    Ok(numbers.end)
 }
 
 /// Moves `dir` to `<dir>.old.0` and renumbers older folders, keeping `keep` in all; with 0, `dir` is deleted.
@@ -25,7 +37,7 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
     let rename = |from: &Path, to: &Path| {
         std::fs::rename(from, to).context(format!("moving {} to {}", from.display(), to.display()))
     };
-    if !dir.exists() {
+    if !lookup::exists(dir)? {
         return Ok(None);
     }
     let Some(parent) = durable::above(dir) else {
@@ -37,7 +49,8 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
         return Ok(None);
     }
     // Folders beyond the first gap need not move.
-    let filled = (0..keep).take_while(|n| old(dir, *n).exists()).count();
+    let filled = first_gap(dir, 0..keep)?;
+    let surplus = keep..first_gap(dir, keep..keep + MAX_SURPLUS)?;
     if filled == keep {
         files::remove_dir(&old(dir, keep - 1))?;
     }
@@ -47,7 +60,7 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
     let newest = old(dir, 0);
     rename(dir, &newest)?;
     super::lmdb::release(&newest);
-    for number in (keep..keep + MAX_SURPLUS).take_while(|n| old(dir, *n).exists()) {
+    for number in surplus {
         files::remove_dir(&old(dir, number))?;
     }
     durable::sync_folder(parent)?;
@@ -55,13 +68,14 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
 }
 
 /// Whether earlier data of `dir` has been moved aside.
-pub fn has_old(dir: &Path) -> bool {
-    old(dir, 0).exists()
+pub fn has_old(dir: &Path) -> Result<bool> {
+    lookup::exists(&old(dir, 0))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use testkit::unreadable::while_unreadable;
 
     fn make(dir: &Path, content: &str) {
         std::fs::create_dir(dir).expect("mkdir");
@@ -103,5 +117,13 @@ mod tests {
         make(&dir, "new");
         rotate(&dir, 3).expect("rotate");
         assert_eq!((read(&old(&dir, 0)), read(&old(&dir, 1))), (Some("new".into()), Some("old".into())));
+    }
+
+    #[test]
+    fn a_folder_that_cannot_be_reached_is_not_reported_as_gone() {
+        let temp = tempfile::tempdir().expect("tempdir");
+        let dir = temp.path().join("state");
+        make(&dir, "data");
+        assert!(while_unreadable(&dir, || rotate(&dir, 3)).is_err());
     }
 }

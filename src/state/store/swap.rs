@@ -7,6 +7,7 @@
 
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use rustix::fs::RenameFlags;
 use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt as _;
@@ -31,13 +32,15 @@ pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
 
 /// The first name for a backup of this kind (`raft.KIND.0`, `raft.KIND.1`, …) that is free.
 pub(crate) fn backup_name(data: &Path, kind: &str) -> Result<PathBuf> {
-    let mut names = (0..MAX_BACKUPS).map(|n| beside(data, &format!(".{kind}.{n}")));
-    names.find(|name| !name.exists()).ok_or_else(|| {
-        Error::full(format!(
-            "there are already {MAX_BACKUPS} backups like {}: remove some of them",
-            beside(data, &format!(".{kind}.0")).display()
-        ))
-    })
+    for name in (0..MAX_BACKUPS).map(|n| beside(data, &format!(".{kind}.{n}"))) {
+        if !lookup::exists(&name)? {
+            return Ok(name);
+        }
+    }
+    Err(Error::full(format!(
+        "there are already {MAX_BACKUPS} backups like {}: remove some of them",
+        beside(data, &format!(".{kind}.0")).display()
+    )))
 }
 
 /// Moves `staging` to `data`, and the old data to `backup`. `finished` is the copy's temporary name on file

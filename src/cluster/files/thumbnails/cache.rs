@@ -5,6 +5,7 @@
 
 use cid::Cid;
 use parking_lot::Mutex;
+use pinfold_base::lookup::hint;
 use pinfold_state::tree::EntryId;
 use pinfold_thumbnail::{child, PictureInfo};
 use sha2::{Digest as _, Sha256};
@@ -141,7 +142,7 @@ impl Cache {
             (self.shard_folder(key.shard()), postcard::to_stdvec(info).map_err(io::Error::other)?);
         let bytes = [&checksum(key, &body)[..], &body].concat();
         // Not recursively: the peer's folder must not be created anew when its disk is missing.
-        for folder in [&self.folder, &folder].into_iter().filter(|folder| !folder.is_dir()) {
+        for folder in [&self.folder, &folder].into_iter().filter(|folder| !hint::is_dir(folder)) {
             DirBuilder::new().mode(0o700).create(folder)?;
         }
         self.find(key).map(fs::remove_file).transpose()?;

@@ -24,7 +24,7 @@ const INHERITED: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_holders("cluster.i
 
 /// Writes the file for the recovered data, including what earlier recoveries inherited. Blocks.
 pub fn record_inherited_pins(state: &Arc<dyn StateStore>, old_data: &Path, new_data: &Path) -> Result<()> {
-    let mut keys = Vec::from_iter(FingerprintFile(old_data.join(FILE)).read());
+    let mut keys = FingerprintFile(old_data.join(FILE)).read()?;
     let mut pins = TableReader::new(state.clone(), Table::Pins);
     while let Some((key, _)) = pins.next_row()? {
         keys.push(Fingerprint::of(&key));

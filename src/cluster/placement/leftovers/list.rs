@@ -6,6 +6,7 @@
 use cid::Cid;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use pinfold_base::types::json;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::tree::{Lookup as _, Tree, Viewer, ROOT};
@@ -119,8 +120,8 @@ impl LeftoverList {
         }))
     }
 
-    pub(super) fn exists(&self) -> bool {
-        self.0.exists()
+    pub(super) fn exists(&self) -> Result<bool> {
+        lookup::exists(&self.0)
     }
 
     pub(super) fn append(&self, pins: impl Iterator<Item = Result<FormerPin>>) -> Result<()> {
@@ -139,7 +140,7 @@ impl LeftoverList {
         let mut pins = self.read()?.filter(|pin| pin.as_ref().map_or(true, |pin| stays(&pin.cid))).peekable();
         match pins.peek() {
             Some(_) => durable::write_private_with(&self.0, |out| self.write(out, pins)),
-            None if self.exists() => std::fs::remove_file(&self.0).context(self.0.display()),
+            None if self.exists()? => std::fs::remove_file(&self.0).context(self.0.display()),
             None => Ok(()),
         }
     }
@@ -248,6 +249,6 @@ mod tests {
         let read = list.read().unwrap().collect::<Result<Vec<_>>>().unwrap();
         assert_eq!(read, [FormerPin { cluster: None, ..second }, third]);
         list.retain(|_| false).unwrap();
-        assert!(!list.exists());
+        assert_eq!(list.exists(), Ok(false));
     }
 }

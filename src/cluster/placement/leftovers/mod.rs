@@ -177,7 +177,7 @@ impl PlacementService {
     /// One round over the list.
     pub(crate) async fn settle_leftovers(self: &Arc<Self>, deletion: Deletion<'_>) -> Result<RoundReport> {
         let mut report = RoundReport::default();
-        if !self.leftovers.list.exists() {
+        if !self.leftovers.list.exists()? {
             return Ok(report);
         }
         // Before this, a pin that the state lacks may just not have arrived yet.
@@ -286,7 +286,7 @@ impl Worker for LeftoverWorker {
 
     async fn wait(&mut self, last: Option<Round>) {
         let PlacementService { local, leftovers, .. } = &*self.service;
-        if self.has_searched && !leftovers.list.exists() {
+        if self.has_searched && leftovers.list.exists() == Ok(false) {
             return std::future::pending().await;
         }
         let mut is_due = last.is_none();

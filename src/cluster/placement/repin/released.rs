@@ -50,7 +50,7 @@ impl ReleaseLog {
         }
         let file = locked.clone();
         runtime::unblock(move || {
-            if file.count() >= MAX_SAVED {
+            if file.count()? >= MAX_SAVED {
                 file.clear();
             }
             file.append(&keys).map(drop)
@@ -60,7 +60,8 @@ impl ReleaseLog {
 
     pub(super) async fn load(&self) -> FingerprintSet {
         let file = self.file.lock().await.clone();
-        runtime::unblock(move || file.read().collect()).await
+        // A release that is not known only keeps a copy for longer.
+        runtime::unblock(move || FingerprintSet::from_iter(file.read().unwrap_or_default())).await
     }
 
     pub(super) fn contains(&self, loaded: &FingerprintSet, cid: &Cid, holder: &PeerId) -> bool {

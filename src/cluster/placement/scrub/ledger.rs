@@ -3,6 +3,7 @@
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use pinfold_ipfs::embedded::Pace;
 use pinfold_tracker::DamageCounts;
 use serde::{Deserialize, Serialize};
@@ -61,6 +62,9 @@ pub(super) struct ScrubLedger {
     pub(super) repaired: u64,
     /// Damaged blocks found during each recent pass, the current one first.
     recent: Vec<u64>,
+    /// Reading the file has failed, so it may hold a history that this lacks.
+    #[serde(skip)]
+    pub(super) is_unread: bool,
 }
 
 impl ScrubLedger {
@@ -68,16 +72,36 @@ impl ScrubLedger {
         ScrubLedger { version: FORMAT, node, ..ScrubLedger::default() }
     }
 
-    /// An unreadable file only costs the position and the history, so it does not stop the peer.
+    /// A file that cannot be read does not stop the peer.
     pub(super) fn load(file: &Path) -> ScrubLedger {
-        let Ok(text) = std::fs::read(file) else { return ScrubLedger::new(String::new()) };
-        match serde_json::from_slice::<ScrubLedger>(&text) {
+        ScrubLedger::read(file)
+            .unwrap_or_else(|_| ScrubLedger { is_unread: true, ..ScrubLedger::new(String::new()) })
+    }
+
+    /// A damaged file only costs the position and the history.
+    pub(super) fn read(file: &Path) -> Result<ScrubLedger> {
+        let Some(text) = lookup::read_if_present(file)? else { return Ok(ScrubLedger::new(String::new())) };
+        Ok(match serde_json::from_slice::<ScrubLedger>(&text) {
             Ok(ledger) if ledger.version == FORMAT => ledger,
             _ => {
                 log::warn!("{} is damaged or from a newer version: the scrub starts over", file.display());
                 ScrubLedger::new(String::new())
             }
+        })
+    }
+
+    /// Adds the history that could not be read at the start. The running pass keeps its own position.
+    pub(super) fn add_unread(&mut self, stored: ScrubLedger) {
+        self.is_unread = false;
+        if !self.node.is_empty() && self.node != stored.node {
+            return;
         }
+        self.node = stored.node;
+        self.finished = self.finished.or(stored.finished);
+        self.damaged = self.damaged.saturating_add(stored.damaged);
+        self.repaired = self.repaired.saturating_add(stored.repaired);
+        self.recent.extend(stored.recent);
+        self.recent.truncate(JUDGED_PASSES);
     }
 
     pub(super) fn save(&self, file: &Path) -> Result<()> {

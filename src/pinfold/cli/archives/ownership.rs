@@ -2,6 +2,7 @@
 
 use pinfold_base::durable::{folder_of, make_folder};
 use pinfold_base::error::Result;
+use pinfold_base::lookup;
 use rustix::fs::OFlags;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -33,7 +34,7 @@ pub fn open_file(path: &Path) -> io::Result<File> {
 }
 
 pub fn make_subfolder(path: &Path) -> Result<()> {
-    let is_new = !path.exists();
+    let is_new = !lookup::exists(path)?;
     make_folder(path)?;
     if is_new {
         hand_over(path, |user, group| lchown(path, user, group));

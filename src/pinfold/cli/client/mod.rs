@@ -21,6 +21,7 @@ use super::program_name::ProgramName;
 use hyper::Method;
 use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::input::percent;
+use pinfold_base::lookup::hint;
 use pinfold_base::snap;
 use pinfold_base::tls::{self, ServerTrust};
 use pinfold_base::types::ErrorBody;
@@ -323,7 +324,7 @@ fn is_repeatable(method: &Method, path: &str) -> bool {
 pub fn own_folder() -> Option<PathBuf> {
     [ProgramName::Pinfold.default_folder(), PathBuf::from(SERVICE_FOLDER)]
         .into_iter()
-        .find(|folder| folder.join("service.json").is_file())
+        .find(|folder| hint::is_file(&folder.join("service.json")))
 }
 
 /// The `Authorization` header for `USER[:PASSWORD]`.

@@ -5,6 +5,7 @@ use data_encoding::BASE64;
 use pinfold_api::http::endpoint::Endpoint;
 use pinfold_base::durable;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup::hint;
 use pinfold_base::tls::ServerTrust;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -40,7 +41,7 @@ impl SavedLogin {
     }
 
     pub fn load() -> Result<Option<SavedLogin>> {
-        let Some(path) = Self::path().ok().filter(|path| path.is_file()) else { return Ok(None) };
+        let Some(path) = Self::path().ok().filter(|path| hint::is_file(path)) else { return Ok(None) };
         let bytes = std::fs::read(&path)
             .map_err(|error| Error::from_io(format!("reading {}", path.display()), &error))?;
         serde_json::from_slice(&bytes)

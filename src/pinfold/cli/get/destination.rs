@@ -5,6 +5,7 @@ use crate::cli::client::Client;
 use crate::cli::failure::Failure;
 use hyper::{Method, StatusCode};
 use pinfold_base::input::{percent, raw};
+use pinfold_base::lookup::hint;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ pub(super) fn choose(
 ) -> PathBuf {
     let Some(output) = output else { return name.into() };
     let path = PathBuf::from(OsStr::from_bytes(&raw::bytes(output)));
-    match path.is_dir() && !is_earlier_download(&path) {
+    match hint::is_dir(&path) && !is_earlier_download(&path) {
         true => path.join(name),
         false => path,
     }
@@ -31,7 +32,8 @@ pub(super) fn choose(
 /// in. An interrupted download is recognised by its staging folder, and a finished one by most of its names
 /// existing at `address`.
 pub(super) fn is_earlier_download(client: &Client, address: &str, name: &OsStr, folder: &Path) -> bool {
-    let is_staged = |target: &Path| StagingFolder::path_for(target).is_ok_and(|staging| staging.exists());
+    let is_staged =
+        |target: &Path| StagingFolder::path_for(target).is_ok_and(|staging| hint::exists(&staging));
     let is_in_cluster = |entry: &OsStr| {
         let path = format!(
             "{}/{}?format=json&limit=0",
@@ -45,7 +47,7 @@ pub(super) fn is_earlier_download(client: &Client, address: &str, name: &OsStr, 
         }
     };
     let inside = folder.join(name);
-    if folder.file_name().is_none() || is_staged(&inside) || inside.exists() && !is_in_cluster(name) {
+    if folder.file_name().is_none() || is_staged(&inside) || hint::exists(&inside) && !is_in_cluster(name) {
         return false;
     }
     let entries = folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.file_name());

@@ -11,6 +11,7 @@ use crate::cli::preflight::shown;
 use crate::cli::progress::Progress;
 use hyper::StatusCode;
 use pinfold_base::input::percent;
+use pinfold_base::lookup;
 use pinfold_ipfs::unixfs::ImportSettings;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -30,7 +31,7 @@ enum Comparison {
 }
 
 fn compare(new: &Path, local: &Path) -> io::Result<Comparison> {
-    let Ok(here) = fs::symlink_metadata(local) else { return Ok(Comparison::Missing) };
+    let Some(here) = lookup::if_present(fs::symlink_metadata(local))? else { return Ok(Comparison::Missing) };
     let there = fs::symlink_metadata(new)?;
     if here.is_symlink() && there.is_symlink() && fs::read_link(new)? == fs::read_link(local)? {
         return Ok(Comparison::Identical);
@@ -71,18 +72,20 @@ fn is_intact(path: &Path, file: &OmittedFile) -> io::Result<bool> {
 }
 
 /// The size of a regular file that is reached through no symbolic link.
-fn size_under(root: &Path, path: &Path) -> Option<u64> {
-    let is_direct = path.ancestors().skip(1).all(|above| is_folder(&under(root, above)).unwrap_or(false));
-    fs::symlink_metadata(under(root, path))
-        .ok()
-        .filter(|meta| is_direct && meta.is_file())
-        .map(|meta| meta.len())
+fn size_under(root: &Path, path: &Path) -> io::Result<Option<u64>> {
+    for above in Vec::from_iter(path.ancestors().skip(1)).into_iter().rev() {
+        if !is_folder(&under(root, above))? {
+            return Ok(None);
+        }
+    }
+    let found = lookup::if_present(fs::symlink_metadata(under(root, path)))?;
+    Ok(found.filter(|meta| meta.is_file()).map(|meta| meta.len()))
 }
 
 /// Makes sure that a path leads to a regular file, and removes whatever is in the way.
 fn prepare(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let file = under(root, path);
-    if size_under(root, path).is_some() {
+    if size_under(root, path)?.is_some() {
         // The file may already have its final, read-only mode. A failure is harmless on file systems without
         // modes.
         let mode = fs::metadata(&file)?.permissions().mode() | 0o600;
@@ -109,14 +112,14 @@ impl Download<'_> {
         unpacked: &mut UnpackSummary,
     ) -> io::Result<u64> {
         let result = staging.resumed();
-        let has_result = || fs::symlink_metadata(&result).is_ok();
+        let has_result = || lookup::if_present(fs::symlink_metadata(&result)).map(|found| found.is_some());
         unpacked.omitted.iter().try_for_each(|file| fs::remove_file(under(&result, &file.path)))?;
-        if has_result() {
+        if has_result()? {
             merge(&result, self.target, |new, local| self.check(new, local))?;
         }
         let (mut fetched, mut skipped) = (Vec::new(), 0);
         for file in std::mem::take(&mut unpacked.omitted) {
-            let (local, local_size) = (under(self.target, &file.path), size_under(self.target, &file.path));
+            let (local, local_size) = (under(self.target, &file.path), size_under(self.target, &file.path)?);
             let size = file.size;
             if local_size == Some(size) && is_intact(&local, &file)? {
                 skipped += 1;
@@ -137,7 +140,7 @@ impl Download<'_> {
             file.attributes.apply(&partial)?;
             fs::rename(partial, under(&result, &file.path))?;
         }
-        if has_result() {
+        if has_result()? {
             merge(&result, self.target, |new, local| match compare(new, local)? {
                 Comparison::Identical => {
                     skipped += u64::from(!local.is_symlink());
@@ -217,5 +220,18 @@ impl Download<'_> {
         };
         let answer = self.client.open_from(&address, from);
         self.read(answer, |body: &mut BodyReader<'_>| io::copy(body, &mut out)).map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use testkit::unreadable::while_unreadable;
+
+    #[test]
+    fn a_file_that_cannot_be_reached_is_not_free_to_be_overwritten() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let local = folder.path().join("file");
+        assert!(while_unreadable(folder.path(), || compare(Path::new("new"), &local)).is_err());
     }
 }

@@ -6,6 +6,7 @@
 use super::attributes::{FileAttributes, PaxRecords};
 use crate::cli::text;
 use cid::Cid;
+use pinfold_base::lookup::hint;
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -204,7 +205,7 @@ fn make_folder(path: &Path) -> io::Result<()> {
     let is_listed =
         |parent: &Path| parent.read_dir().is_ok_and(|entries| entries.flatten().any(has_this_name));
     match fs::create_dir(path) {
-        Err(_) if path.is_dir() && path.parent().is_some_and(is_listed) => Ok(()),
+        Err(_) if hint::is_dir(path) && path.parent().is_some_and(is_listed) => Ok(()),
         made => made,
     }
 }

@@ -10,6 +10,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::input::login::composed;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
+use pinfold_base::lookup::hint;
 use pinfold_base::runtime;
 use pinfold_base::types::RenamedPath;
 use pinfold_cluster::files::ManifestEntry;
@@ -154,7 +155,7 @@ impl Scan {
         if names.iter().all(|name| name.is_ascii()) {
             return Ok(numbered);
         }
-        let is_folder = |path: &Path| path.is_dir() && (self.rules.dereference || !path.is_symlink());
+        let is_folder = |path: &Path| hint::is_dir(path) && (self.rules.dereference || !path.is_symlink());
         let mut ordered = Vec::from_iter(names.iter().map(|name| (is_folder(&path.join(name)), name)));
         ordered.sort_unstable();
         let mut taken = HashSet::new();

@@ -7,6 +7,7 @@ use cid::{Cid, Hash};
 use hyper::Method;
 use pinfold_api::human::bytes;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup::hint;
 use pinfold_base::types::{ConsensusHealth, GlobalPinInfo, TrackerStatus};
 use pinfold_cluster::{BoardScrub, BoardVitals};
 use serde::{Deserialize, Serialize};
@@ -298,7 +299,7 @@ fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {
 
 /// Changes a byte of `needle` in the first file below `path` that has it. Returns whether there was one.
 fn damage(path: &Path, needle: &[u8]) -> std::io::Result<bool> {
-    if path.is_dir() {
+    if hint::is_dir(path) {
         for entry in path.read_dir()? {
             if damage(&entry?.path(), needle)? {
                 return Ok(true);

@@ -3,6 +3,7 @@
 use libp2p::Multiaddr;
 use pinfold_base::durable::{sync_folder, write_private};
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use pinfold_cluster::founding;
 use pinfold_config::PeerFolder;
 use pinfold_state::store::rotate::rotate;
@@ -32,13 +33,15 @@ pub struct MergeHistory {
 }
 
 impl MergeHistory {
-    /// The file holds only hints, so one that cannot be read counts as missing.
+    /// The file holds only hints, so one that cannot be read counts as missing, unless it is to be replaced.
     pub fn read(folder: &PeerFolder) -> MergeHistory {
-        let json = std::fs::read(folder.path().join(FILE)).unwrap_or_default();
-        serde_json::from_slice(&json)
-            .ok()
-            .filter(|saved: &MergeHistory| saved.format == FORMAT)
-            .unwrap_or_default()
+        MergeHistory::try_read(folder).unwrap_or_default()
+    }
+
+    fn try_read(folder: &PeerFolder) -> Result<MergeHistory> {
+        let json = lookup::read_if_present(&folder.path().join(FILE))?.unwrap_or_default();
+        let saved = serde_json::from_slice::<MergeHistory>(&json).ok();
+        Ok(saved.filter(|saved| saved.format == FORMAT).unwrap_or_default())
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = Multiaddr> + '_ {
@@ -58,7 +61,7 @@ impl MergeHistory {
         cluster_id: u64,
         through: Vec<String>,
     ) -> Result<()> {
-        let MergeHistory { mut dissolved, failures, .. } = MergeHistory::read(folder);
+        let MergeHistory { mut dissolved, failures, .. } = MergeHistory::try_read(folder)?;
         dissolved.retain(|id| *id != cluster_id);
         dissolved.push(cluster_id);
         dissolved.drain(..dissolved.len().saturating_sub(MAX_DISSOLVED));
@@ -85,17 +88,17 @@ impl MergeHistory {
 /// Deletes the data in the folder if it belongs to a dissolved cluster. The folder itself stays, as it may be
 /// a mount point.
 pub fn delete_dissolved(data: &Path) -> Result<()> {
-    if !data.join(DISSOLVED_MARK).exists() {
+    if !lookup::exists(&data.join(DISSOLVED_MARK))? {
         return Ok(());
     }
     for store in ["log", "state"] {
         rotate(&data.join(store), 0)?;
     }
-    for file in
-        [founding::FILE, DISSOLVED_MARK].map(|name| data.join(name)).iter().filter(|file| file.exists())
-    {
-        std::fs::remove_file(file).context(format!("removing {}", file.display()))?;
-        sync_folder(data)?;
+    for file in [founding::FILE, DISSOLVED_MARK].map(|name| data.join(name)) {
+        if lookup::exists(&file)? {
+            std::fs::remove_file(&file).context(format!("removing {}", file.display()))?;
+            sync_folder(data)?;
+        }
     }
     Ok(())
 }

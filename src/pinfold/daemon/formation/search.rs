@@ -73,7 +73,8 @@ impl StartContext<'_> {
             match report.map(|it| &it.stage) {
                 Some(PeerStage::Member(_)) => true,
                 Some(PeerStage::Searching) => false,
-                _ => rotate::has_old(self.data),
+                // In doubt, the peer must not found a cluster.
+                _ => rotate::has_old(self.data).unwrap_or(true),
             }
         })
     }

@@ -29,6 +29,7 @@ use parking_lot::{Mutex, RwLock};
 use pinfold_base::advice::here;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::lookup;
 use pinfold_base::text::counted;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -129,7 +130,7 @@ impl<const N: usize> Environment<N> {
     pub(super) fn open(dir: &Path, tables: [&'static str; N], options: &StoreOptions) -> Result<Self> {
         durable::make_folder(dir)?;
         let file = dir.join("data.mdb");
-        let used = std::fs::metadata(&file).map_or(0, |m| usize::try_from(m.len()).unwrap_or(usize::MAX));
+        let used = lookup::metadata(&file)?.map_or(0, |m| usize::try_from(m.len()).unwrap_or(usize::MAX));
         pages::verify(&file)?;
         compaction::remove_copy(dir);
         // Leave 25% headroom, so that the map need not grow right after opening.

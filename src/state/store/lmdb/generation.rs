@@ -19,6 +19,7 @@ use crate::store::files;
 use pinfold_base::advice::here;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use std::path::{Path, PathBuf};
 
 const CURRENT: &str = "CURRENT";
@@ -42,7 +43,7 @@ pub(super) fn switch(dir: &Path, generation: u64) -> Result<()> {
 
 /// Writes `CURRENT` where there is none yet.
 pub(super) fn switch_if_new(dir: &Path, generation: u64) -> Result<()> {
-    if dir.join(CURRENT).exists() {
+    if lookup::exists(&dir.join(CURRENT))? {
         return Ok(());
     }
     switch(dir, generation)
@@ -69,7 +70,7 @@ pub(super) fn current(dir: &Path) -> Result<Option<u64>> {
     let text = std::fs::read(&file).context(format!("reading {}", file.display()))?;
     let text = String::from_utf8(text).map_err(|_| unreadable())?;
     let generation = number(text.trim_end()).ok_or_else(unreadable)?;
-    if !path(dir, generation).join("data.mdb").exists() {
+    if !lookup::exists(&path(dir, generation).join("data.mdb"))? {
         return Err(Error::corrupt(here(format!(
             "{} names {PREFIX}{generation}, which does not exist: restore a backup with `pinfold state import`, or \
              empty this peer's data folder and let it join again",

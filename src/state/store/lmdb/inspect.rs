@@ -11,6 +11,7 @@ use crate::store::pages::PageFile;
 use crate::store::Applied;
 use crate::store::Incarnation;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use raft::eraftpb::{Entry, HardState};
 use std::path::{Path, PathBuf};
 
@@ -24,7 +25,7 @@ pub fn log_dir(data: &Path) -> PathBuf {
 /// The directory of the live state, when there is one.
 pub fn state_dir(data: &Path) -> Result<Option<PathBuf>> {
     let dir = data.join("state");
-    if !dir.is_dir() {
+    if !lookup::is_dir(&dir)? {
         return Ok(None);
     }
     Ok(generation::current(&dir)?.map(|live| generation::path(&dir, live)))
@@ -33,7 +34,7 @@ pub fn state_dir(data: &Path) -> Result<Option<PathBuf>> {
 /// Whether the data has an older format. Safe to call while a daemon has it open.
 pub fn is_older(data: &Path) -> Result<bool> {
     let dir = log_dir(data);
-    if !dir.join("data.mdb").exists() {
+    if !lookup::exists(&dir.join("data.mdb"))? {
         return Ok(false);
     }
     let (meta, mut format) = (log::TABLES[log::META], Ok(FORMAT));

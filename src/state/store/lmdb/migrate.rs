@@ -19,6 +19,7 @@ use crate::store::Table;
 use pinfold_base::advice::here;
 use pinfold_base::durable;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use std::path::{Path, PathBuf};
 
 type LogEnv = Environment<2>;
@@ -53,22 +54,22 @@ fn state_dir(data: &Path) -> PathBuf {
     data.join("state")
 }
 
-fn size(dir: &Path) -> u64 {
-    std::fs::metadata(dir.join("data.mdb")).map_or(0, |m| m.len())
+fn size(dir: &Path) -> Result<u64> {
+    Ok(lookup::metadata(&dir.join("data.mdb"))?.map_or(0, |m| m.len()))
 }
 
 fn open(data: &Path, options: &StoreOptions) -> Result<OpenedEnvs> {
     let mut opened = OpenedEnvs { log: None, state: None, bytes: 0 };
     let dir = log_dir(data);
     // Opening would create a missing environment.
-    if dir.join("data.mdb").exists() {
-        opened.bytes += size(&dir);
+    if lookup::exists(&dir.join("data.mdb"))? {
+        opened.bytes += size(&dir)?;
         opened.log = Some(Environment::open(&dir, log::TABLES, options)?);
     }
     let dir = state_dir(data);
-    if let Some(live) = dir.is_dir().then(|| generation::current(&dir)).transpose()?.flatten() {
+    if let Some(live) = lookup::is_dir(&dir)?.then(|| generation::current(&dir)).transpose()?.flatten() {
         let dir = generation::path(&dir, live);
-        opened.bytes += size(&dir);
+        opened.bytes += size(&dir)?;
         opened.state = Some((live, Environment::open(&dir, state::TABLES, options)?));
     }
     Ok(opened)

@@ -6,6 +6,7 @@
 use super::{open_with_fallback, Environment};
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Result};
+use pinfold_base::lookup::hint;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -14,7 +15,7 @@ const COPY: &str = "compact.mdb";
 const SPARSE: u64 = 4;
 
 pub(super) fn remove_copy(dir: &Path) {
-    if dir.join(COPY).exists() {
+    if hint::exists(&dir.join(COPY)) {
         let _ = std::fs::remove_file(dir.join(COPY));
     }
 }
