@@ -6,6 +6,8 @@
 //! `PINFOLD_IMAGES_SEED` sets the first seed, which is printed. `PINFOLD_IMAGES_ONLY=point.variant` checks a
 //! single image.
 
+#![allow(clippy::disallowed_methods)]
+
 #[path = "support/images/mod.rs"]
 mod images;
 mod support;
@@ -212,4 +214,25 @@ fn a_failed_call_makes_no_damaged_backup_pass_its_check() {
 #[test]
 fn a_restore_reports_a_failed_call_or_brings_everything_back() {
     fail_calls(images::backup_calls::restore, 47);
+}
+
+#[test]
+#[ignore = "the sweep's child"]
+fn child_node_calls() {
+    images::node_calls::child();
+}
+
+#[test]
+fn a_failed_call_costs_no_block() {
+    fail_calls(images::node_calls::after_a_crash, 31);
+}
+
+#[test]
+fn a_failed_call_costs_no_block_while_the_index_is_rebuilt() {
+    fail_calls(images::node_calls::without_an_index, 61);
+}
+
+#[test]
+fn a_failed_call_costs_no_block_while_the_index_is_migrated() {
+    fail_calls(images::node_calls::migration, 41);
 }

@@ -6,7 +6,7 @@
 //! ([`guest`](super::guest)).
 //!
 //! A board that was off may have missed a change. Its keys are *unconfirmed* until a majority has brought it
-//! up to date, and it serves no content on the basis of unconfirmed keys.
+//! up to date, and until then it serves content only to the members that it knows.
 //!
 //! Keys must never appear in messages or `Debug` output.
 
@@ -152,6 +152,12 @@ impl HostKeys {
 
     pub fn is_confirmed(&self) -> bool {
         self.inner.unconfirmed.read().is_none()
+    }
+
+    /// Whether a connected peer may be given content. An unconfirmed key may have been replaced because it
+    /// leaked, so knowing it is not enough.
+    pub fn may_serve(&self, peer: &PeerId) -> bool {
+        self.is_confirmed() || self.lets_in(peer, KeyScope::Members)
     }
 
     pub async fn until_confirmed(&self) {

@@ -79,6 +79,7 @@ mod faults {
     mod bad_ipfs;
     mod corruption;
     mod external_disk;
+    mod failing_disk;
     mod failover;
     mod full_disk;
     mod host_faults;

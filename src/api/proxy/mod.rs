@@ -277,12 +277,12 @@ impl Proxy {
             InterceptedCall::RepoStat => self.repo_stat(&call).await,
             InterceptedCall::RepoGc => self.repo_gc(&call).await,
             InterceptedCall::BlockPut | InterceptedCall::DagPut if call.query.flag("pin", false)? => {
-                self.put(call).await
+                Box::pin(self.put(call)).await
             }
             InterceptedCall::DagImport
                 if call.query.flag("pin-roots", true)? && !call.query.flag("local-only", false)? =>
             {
-                self.import(call).await
+                Box::pin(self.import(call)).await
             }
             InterceptedCall::BlockPut | InterceptedCall::DagPut | InterceptedCall::DagImport => {
                 Ok(self.forward_to_node(call.into_request()?).await)

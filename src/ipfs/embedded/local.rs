@@ -147,7 +147,7 @@ impl EmbeddedNode {
                 .blocking(|node| node.store.verify_index().and_then(|()| node.store.verify_index_files()))
                 .await?;
             // A block file may have been put back.
-            self.node.store.losses().changed.notify();
+            self.node.store.losses().reread.notify();
         }
         // Releases before 0.19 save a block's hash as the position. In that case the pass starts over.
         let previous = after.and_then(|number| number.try_into().ok()).map_or(0, u32::from_be_bytes);

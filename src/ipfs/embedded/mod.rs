@@ -16,6 +16,7 @@
 
 pub mod bitswap;
 pub mod blocks;
+mod fetch_window;
 mod gc;
 pub mod local;
 mod marks;
@@ -23,6 +24,7 @@ mod node;
 mod pin_order;
 mod pins;
 mod public_source;
+mod refetch;
 mod repair;
 mod shortcuts;
 mod sources;
@@ -339,7 +341,7 @@ impl Ipfs for EmbeddedNode {
 
     async fn repo_stat(&self) -> Result<RepoStat> {
         let usage = self.node.store.usage();
-        let storage_max = self.node.store.storage_max();
+        let storage_max = self.node.store.storage_max()?;
         Ok(RepoStat { repo_size: usage.bytes, storage_max, objects: Some(usage.blocks) })
     }
 

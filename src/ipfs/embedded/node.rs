@@ -4,6 +4,7 @@
 //! Tests run this code with an in-memory exchange; [`super::EmbeddedNode`] uses Bitswap.
 
 use super::blocks::{BlockStore, Durability, Lease, LeaseId};
+use super::fetch_window::FetchWindow;
 use super::pins::PinTable;
 use super::public_source::{FallbackSession, FetchPurpose, PublicSourceSlot};
 use super::shortcuts::CollectionBarrier;
@@ -20,21 +21,18 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::future::{self, BoxFuture, Either};
-use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt};
 use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::PinMode;
-use std::collections::HashSet;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Concurrent block requests per pin: enough to keep a gigabit link busy with small blocks, and few enough
-/// that the largest blocks fit in a small board's memory.
-const FETCH_WINDOW: usize = 64;
 /// No more blocks are requested while this many bytes are waiting to be written.
 const MAX_UNWRITTEN_BYTES: usize = 16 << 20;
 /// Pins read at once for a listing.
@@ -61,7 +59,7 @@ pub(super) trait Exchange: Send + Sync + 'static {
     fn will_not_store(&self, _cid: Cid) {}
     /// Whether this block is being fetched, and every neighbour has said that it lacks it.
     fn is_unavailable(&self, _cid: &Cid) -> bool {
-        true
+        false
     }
     /// Whether a fetch may just be queued behind others on a slow link.
     fn is_backlogged(&self) -> bool {
@@ -355,8 +353,8 @@ impl Node {
         Ok(())
     }
 
-    /// Fetches a whole DAG. Stored blocks are walked on a blocking thread. Missing ones are requested, at
-    /// most [`FETCH_WINDOW`] at a time, and their links are followed as they arrive. Fetching overlaps with
+    /// Fetches a whole DAG. Stored blocks are walked on a blocking thread. Missing ones are requested
+    /// through a [`FetchWindow`], and their links are followed as they arrive. Fetching overlaps with
     /// writing. Returns whether the walk skipped any blocks.
     async fn fetch_all(
         &self,
@@ -367,8 +365,7 @@ impl Node {
         progress: &PinProgress,
     ) -> Result<bool> {
         walk.begin(root);
-        let mut fetching = FuturesUnordered::new();
-        let mut wanted = HashSet::new();
+        let mut window = FetchWindow::new(session, &*self.exchange, self.timeout);
         let mut arrived: Vec<(Cid, Bytes)> = Vec::new();
         let mut writing: Option<BoxFuture<'_, Result<()>>> = None;
         loop {
@@ -381,49 +378,53 @@ impl Node {
                 writing = Some(self.store_and_notify(lease, std::mem::take(&mut arrived)).boxed());
             }
             let unwritten: usize = arrived.iter().map(|(_, block)| block.len()).sum();
-            if walk.waits() && fetching.len() < FETCH_WINDOW && unwritten < MAX_UNWRITTEN_BYTES {
-                let (want, store) = (FETCH_WINDOW - fetching.len(), self.store.clone());
+            if !walk.waits() && writing.is_none() && window.begin_next_pass() {
+                walk.restart(root);
+            }
+            let began = Instant::now();
+            if walk.waits() && window.free_places() > 0 && unwritten < MAX_UNWRITTEN_BYTES {
+                let (want, store) = (window.free_places(), self.store.clone());
                 let (walked, missing) = runtime::unblock(move || {
                     let missing = walk.advance(&store, Some(lease), want);
                     (walk, missing)
                 })
                 .await;
                 walk = walked;
-                for cid in missing? {
-                    wanted.insert(cid);
-                    let fetch = session.fetch(cid);
-                    fetching.push(async move { fetch.await.map(|block| (cid, block)) });
-                }
+                missing?.into_iter().for_each(|cid| window.request(cid));
+                window.discount(began);
                 progress(walk.reached());
                 continue;
             }
+            if window.review(walk.waits()) {
+                continue;
+            }
             let next = match &mut writing {
-                None => runtime::timeout(self.timeout, "", fetching.next().map(Ok)).await,
-                Some(work) => match future::select(fetching.next(), &mut *work).await {
-                    Either::Left((Some(block), _)) => Ok(Some(block)),
-                    // No fetch is outstanding, so only the write is left to wait for.
-                    Either::Left((None, work)) => {
-                        work.await?;
+                None => runtime::timeout(window.pause(walk.waits()), "", window.next().map(Ok)).await,
+                Some(work) => {
+                    let block = match future::select(pin!(window.next()), &mut *work).await {
+                        Either::Left((Some(block), _)) => Some(block),
+                        // No fetch is outstanding, so only the write is left to wait for.
+                        Either::Left((None, work)) => work.await.map(|()| None)?,
+                        Either::Right((written, _)) => written.map(|()| None)?,
+                    };
+                    if block.is_none() {
+                        window.discount(began);
                         writing = None;
                         continue;
                     }
-                    Either::Right((written, _)) => {
-                        written?;
-                        writing = None;
-                        continue;
-                    }
-                },
+                    Ok(block)
+                }
             };
             let first = arrived.len();
             match next {
                 Ok(None) => return Ok(walk.has_skipped()),
                 Ok(Some(block)) => arrived.push(block?),
-                Err(_) if self.exchange.is_backlogged() => continue,
-                Err(_) => {
-                    return Err(self.no_provider_error(session, &root, wanted.iter().next().unwrap_or(&root)))
-                }
+                Err(_) => match window.overdue() {
+                    Some(missing) => return Err(self.no_provider_error(session, &root, &missing)),
+                    None => continue,
+                },
             }
-            while let Some(Some(block)) = fetching.next().now_or_never() {
+            while let Some(Some(block)) = window.next().now_or_never() {
                 arrived.push(block?);
             }
             for (cid, block) in &arrived[first..] {
@@ -431,7 +432,6 @@ impl Node {
                 if *cid == root && walk.policy() != ReadPolicy::Branches {
                     self.sources.record(root, session.root_source());
                 }
-                wanted.remove(cid);
                 walk.arrived(cid, block)?;
             }
             progress(walk.reached());

@@ -80,6 +80,10 @@ impl FallbackSession {
         self.inside_until.lock().map_or(RootSource::PublicNetwork, |_| RootSource::Neighbour)
     }
 
+    pub(super) fn is_served_from_outside(&self) -> bool {
+        self.inside_until.lock().is_none()
+    }
+
     fn search(&self) -> Option<Arc<dyn FetchSession>> {
         let (outside, mut known) = (self.slot.read().clone()?, self.search.lock());
         known.take_if(|(of, _)| !Arc::ptr_eq(of, &outside));

@@ -1,26 +1,27 @@
 //! Verifying copies, and repairing lost blocks.
 //!
-//! A loss starts two concurrent jobs. One requests the block by its hash, which usually repairs it within
-//! milliseconds. The other walks the pins to find those that lack it, so that the peer stops counting those
-//! copies and has them repaired. Both work from the store's durable list, so they resume after a restart.
+//! A loss starts concurrent jobs. Those of [`super::refetch`] get the block back, usually within milliseconds.
+//! Another walks the pins to find those that lack it, so that the peer stops counting those copies and has them
+//! repaired. All work from the store's durable list, so they resume after a restart.
 
-use super::blocks::{Durability, Hash, PendingWrite};
+use super::blocks::PendingWrite;
 use super::node::Node;
 use super::pin_order::pins_in_disk_order;
 use super::walk::{DagWalk, ReadPolicy};
 use crate::unixfs::hash::RAW;
-use crate::Damage;
+use crate::{Damage, FilePage, WantedContent, WantedRoot};
 use cid::Cid;
-use futures::stream::{FuturesUnordered, StreamExt, TryStreamExt as _};
-use pinfold_base::error::Result;
+use futures::stream::TryStreamExt as _;
+use futures::StreamExt as _;
+use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use std::time::{Duration, Instant};
 
 /// Lost blocks that are requested, or recorded, at once.
-const BATCH: usize = 64;
+pub(super) const BATCH: usize = 64;
 /// The pause after an attempt that failed, for example on a full disk.
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// At a gentle pace the disk rests this many times as long as it has worked.
 const IDLE_FACTOR: u32 = 4;
 
@@ -144,93 +145,89 @@ impl Node {
                 }
             }
         }
-        if incomplete == 0 && self.store.losses().count() > 0 {
+        let losses = self.store.losses();
+        if incomplete == 0 && losses.count() > 0 && self.lacks_unpinned_block().await == Ok(false) {
             self.store.dismiss_lost(generation).await?;
         }
-        self.store.losses().note_searched();
+        // If no missing block could be listed, only the next search will find those pins again.
+        if losses.is_search_due() && (incomplete == 0 || losses.count() > 0) {
+            self.store.note_searched().await?;
+        }
         Ok(incomplete)
+    }
+
+    /// Whether a lost block belongs to content that the cluster keeps and this node has not pinned, such as an
+    /// upload whose pin has just failed on that block.
+    async fn lacks_unpinned_block(&self) -> Result<bool> {
+        let Some(wanted) = self.wanted() else { return Ok(false) };
+        let mut pages = wanted.wanted().await?.0.chunks(BATCH);
+        while let Some(roots) = pages.next().await {
+            let wanted = wanted.clone();
+            let search = move |node: &Node| {
+                roots.into_iter().try_fold(false, |found, root| -> Result<_> {
+                    Ok(found || node.leads_to_lost_block(&*wanted, root?)?)
+                })
+            };
+            if self.blocking(search).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Blocking.
+    fn leads_to_lost_block(&self, wanted: &dyn WantedContent, root: WantedRoot) -> Result<bool> {
+        if self.pins.covers(&root.cid, root.mode)? {
+            return Ok(false);
+        }
+        let (mut walk, mut page) = (DagWalk::reading(ReadPolicy::Branches), None);
+        walk.begin(root.cid);
+        loop {
+            let FilePage { files, next } = wanted.files(&root.cid, page)?;
+            files.into_iter().for_each(|file| walk.begin(file));
+            while walk.waits() {
+                let missing = match walk.advance(&self.store, None, BATCH) {
+                    Err(error) if matches!(error.kind(), Kind::Io | Kind::Unavailable) => return Err(error),
+                    // A DAG that is malformed or too wide could never be pinned.
+                    missing => missing.unwrap_or_default(),
+                };
+                for cid in missing {
+                    if self.store.is_lost(&cid)? {
+                        return Ok(true);
+                    }
+                }
+            }
+            page = next;
+            if page.is_none() {
+                return self.store.fatal_error().map_or(Ok(false), Err);
+            }
+        }
     }
 
     /// Works on the list of lost blocks for as long as it is polled. Sleeps while the list is empty.
     pub(super) async fn repair_lost(&self) {
-        futures::join!(self.keep_fetching(), self.keep_searching());
+        futures::join!(self.keep_fetching(), self.keep_rereading(), self.keep_searching());
     }
 
     async fn keep_searching(&self) {
         let losses = self.store.losses();
+        let is_needed = || losses.count() > 0 || losses.is_search_due() && self.reporter.is_connected();
         loop {
             losses.suspect.wait().await;
-            if self.reporter.is_connected() && losses.is_search_due() && losses.count() == 0 {
-                if let Err(error) = self.find_incomplete(Pace::Gentle).await {
-                    log::warn!("cannot find out which pins lack a block: {error}");
-                }
-            }
-            while losses.count() > 0 {
+            while is_needed() {
                 let all_repaired = async {
-                    while losses.count() > 0 {
+                    while is_needed() {
                         self.all_repaired.wait().await;
                     }
                     Ok(0)
                 };
-                let Err(error) = smol::future::or(all_repaired, self.find_incomplete(Pace::Full)).await
-                else {
+                let pace = if losses.count() > 0 { Pace::Full } else { Pace::Gentle };
+                let Err(error) = smol::future::or(all_repaired, self.find_incomplete(pace)).await else {
                     break;
                 };
                 log::warn!("cannot find out which pins lack a block: {error}");
                 runtime::sleep(RETRY_INTERVAL).await;
             }
         }
-    }
-
-    async fn keep_fetching(&self) {
-        let losses = self.store.losses();
-        loop {
-            // Keep the counts from opening the store until there is a listener to report them to.
-            let (found, repaired) = if self.reporter.is_connected() { losses.take_tally() } else { (0, 0) };
-            if found + repaired > 0 {
-                self.reporter.report(Damage::Blocks { found, repaired }).await;
-            }
-            if losses.count() == 0 {
-                self.all_repaired.notify();
-                losses.changed.wait().await;
-                continue;
-            }
-            let attempt = async {
-                if let Err(error) = self.fetch_lost().await {
-                    log::warn!("cannot store a lost block again: {error}");
-                }
-                runtime::sleep(RETRY_INTERVAL).await;
-            };
-            smol::future::or(losses.changed.wait(), attempt).await;
-        }
-    }
-
-    /// Fetches the first batch of lost blocks. There is no timeout: the board that has them may be off.
-    async fn fetch_lost(&self) -> Result<()> {
-        let lost = self.blocking(|node| node.store.lost(BATCH)).await?;
-        let session = self.exchange.session();
-        let fetch = |hash: Hash| {
-            let session = &session;
-            async move {
-                let cid = Cid::new_v1(RAW, hash);
-                match self.blocking(move |node| node.store.read_again(&hash)).await {
-                    Some(block) => Ok((cid, block)),
-                    None => session.fetch(cid).await.map(|block| (cid, block)),
-                }
-            }
-        };
-        let mut arrivals = lost.into_iter().map(fetch).collect::<FuturesUnordered<_>>().ready_chunks(BATCH);
-        while let Some(blocks) = arrivals.next().await {
-            let blocks = blocks.into_iter().collect::<Result<Vec<_>>>()?;
-            let cids: Vec<Cid> = blocks.iter().map(|(cid, _)| *cid).collect();
-            self.store(0, blocks, Durability::Written).await?;
-            self.exchange.notify(&cids);
-            self.store.commit().await?;
-            if let Some(outside) = &*self.outside.read() {
-                // The list of public blocks may be waiting for their links.
-                outside.was_pinned();
-            }
-        }
-        Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! Pins, reads and collections of the embedded node over an exchange in memory.
 
 mod marking;
+mod missing_blocks;
 mod shortcuts;
 mod transfers;
 
@@ -47,6 +48,9 @@ impl Exchange for Neighbour {
         Box::new(self.clone())
     }
     fn notify(&self, _: &[Cid]) {}
+    fn is_unavailable(&self, cid: &Cid) -> bool {
+        self.0.blocks.lock().keys().all(|own| own != cid)
+    }
 }
 
 #[async_trait]
@@ -117,7 +121,7 @@ impl Bench {
 
     fn restart(self) -> Bench {
         let Bench { folder, neighbour, node } = self;
-        drop(node);
+        block_on(node.store.release());
         let store = BlockStore::open(store_config(folder.path())).unwrap();
         let node = Node::new(store, Arc::new(neighbour.clone()), Duration::from_millis(300));
         Bench { folder, neighbour, node }
@@ -686,7 +690,10 @@ fn a_block_that_left_no_record_is_missed_by_every_pin_that_needs_it() {
     assert!([small, large].iter().all(|root| reports.contains(&crate::Damage::Pin(*root))), "{reports:?}");
 
     let bench = bench.restart();
-    assert_eq!(bench.node.store.lost(10).unwrap(), [*shared.hash()]);
+    assert_eq!(
+        Vec::from_iter(bench.node.store.lost(None, 10).unwrap().iter().map(|lost| lost.hash)),
+        [*shared.hash()]
+    );
     // A peer that replays its log pins again what the node has already.
     let (listener, reports) = async_channel::unbounded();
     bench.node.reporter.connect(listener);

@@ -53,6 +53,8 @@ pub(crate) struct DagWalk {
     visited: HashSet<u64>,
     waiting: Vec<Cid>,
     reached: u64,
+    /// The most that an earlier pass has reached.
+    reached_before: u64,
     attempt: Option<Attempt>,
     /// Oldest first; `None` if no leaf is ever forgotten.
     recent_leaves: Option<VecDeque<u64>>,
@@ -76,6 +78,7 @@ impl DagWalk {
             visited: HashSet::new(),
             waiting: Vec::new(),
             reached: 0,
+            reached_before: 0,
             attempt: None,
             recent_leaves: Some(VecDeque::new()),
             uploaded: None,
@@ -106,9 +109,16 @@ impl DagWalk {
         self.waiting.push(root);
     }
 
+    /// Starts another pass, which visits everything again but reads no known leaf.
+    pub(super) fn restart(&mut self, root: Cid) {
+        let (reached_before, uploaded) = (self.reached(), self.uploaded.take());
+        *self = DagWalk { reached_before, uploaded, ..DagWalk::reading(ReadPolicy::Branches) };
+        self.begin(root);
+    }
+
     /// The number of blocks found or fetched so far.
     pub(crate) fn reached(&self) -> u64 {
-        self.reached
+        self.reached.max(self.reached_before)
     }
 
     /// Whether any links are still queued.

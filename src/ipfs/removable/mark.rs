@@ -8,6 +8,7 @@
 //! | note | folder | decision |
 //! |---|---|---|
 //! | this store | this store | open |
+//! | this store, at another path | an older copy of it | refuse: name the newer one |
 //! | another store | a store | refuse: the wrong disk |
 //! | a store on a separate disk, or at another path | empty | refuse: the disk is missing |
 //! | a store at this path on the configuration's disk | empty | recreate: it was deleted |
@@ -23,14 +24,18 @@
 use super::mounts;
 use pinfold_base::durable;
 use pinfold_base::durable::write_private;
-use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::lookup;
 use serde::{Deserialize, Serialize};
+use std::fs::{DirEntry, Metadata};
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The file in the store's folder.
 const ID_FILE: &str = "store-id";
+/// Also in that folder: how often the store has moved to another path. A copy that was left behind has fewer.
+const MOVES_FILE: &str = "store-moves";
 /// The note beside the configuration.
 const NOTE_FILE: &str = "ipfs-store.json";
 /// Most bytes that are read of either.
@@ -53,6 +58,8 @@ struct StoreMarker {
     folder: PathBuf,
     /// On another disk than the configuration.
     apart: bool,
+    #[serde(default)]
+    moves: u64,
 }
 
 /// What to do about the store.
@@ -94,31 +101,54 @@ impl StoreLocation {
         Ok(Some(id.to_owned()))
     }
 
+    fn names(&self) -> Result<Vec<String>> {
+        let name = |entry: std::io::Result<DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
+        match std::fs::read_dir(&self.blocks) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries
+                .and_then(|entries| entries.map(name).collect())
+                .context(format!("listing {}", self.blocks.display())),
+        }
+    }
+
     /// Whether an index or a block file is there.
     fn has_store(&self) -> Result<bool> {
-        match std::fs::read_dir(&self.blocks) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            entries => {
-                let entries = entries.context(format!("listing {}", self.blocks.display()))?;
-                let names = entries.flatten().map(|e| e.file_name());
-                let of_store = |n: std::ffi::OsString| {
-                    n.to_str().is_some_and(|n| n == "data.mdb" || n.ends_with(".blocks"))
-                };
-                Ok(names.into_iter().any(of_store))
-            }
+        Ok(self.names()?.iter().any(|name| name == "data.mdb" || name.ends_with(".blocks")))
+    }
+
+    /// The name and length of the newest block file, which grow with every write.
+    fn end_of_blocks(&self) -> Result<Option<(String, u64)>> {
+        let newest = self.names()?.into_iter().filter(|name| name.ends_with(".blocks")).max();
+        newest.map(|name| metadata(&self.blocks.join(&name)).map(|file| (name, file.len()))).transpose()
+    }
+
+    fn moves(&self) -> Result<u64> {
+        Ok(read(&self.blocks.join(MOVES_FILE))?.and_then(|text| text.trim().parse().ok()).unwrap_or(0))
+    }
+
+    /// Whether the store has gone on at the noted path since this copy was made.
+    fn is_behind(&self, note: &StoreMarker) -> Result<bool> {
+        let noted = StoreLocation { blocks: note.folder.clone(), home: self.home.clone() };
+        match (noted.read_mark(), noted.end_of_blocks()) {
+            (Ok(Some(id)), Ok(end)) if id == note.id => Ok(self.end_of_blocks()? < end),
+            // The other disk is absent or failing.
+            _ => Ok(self.moves()? < note.moves),
         }
     }
 
     /// Whether blocks and configuration are on two disks.
-    fn is_apart(&self) -> bool {
-        let device = |path: &Path| path.metadata().map(|m| m.dev()).ok();
-        device(&self.blocks) != device(&self.home)
+    fn is_apart(&self) -> Result<bool> {
+        Ok(metadata(&self.blocks)?.dev() != metadata(&self.home)?.dev())
     }
 
     /// Whether the store was on a disk of its own when it was seen last.
     pub(super) fn was_apart(&self) -> bool {
         self.read_note().ok().flatten().is_some_and(|note| note.apart)
     }
+}
+
+fn metadata(path: &Path) -> Result<Metadata> {
+    path.metadata().context(format!("looking at {}", path.display()))
 }
 
 /// The text of a small file, if it is there.
@@ -144,6 +174,13 @@ pub(super) fn examine(place: &StoreLocation) -> Result<StoreDecision> {
     let note_path = note_file.display();
     let (note, mark) = (place.read_note()?, place.read_mark()?);
     match (note, mark) {
+        (Some(note), Some(mark)) if note.id == mark && note.folder != place.blocks && place.is_behind(&note)? => {
+            Err(Error::unavailable(format!(
+                "{blocks} is an older copy of the block store in {}: set ipfs_connector.embedded.data_folder to that \
+                 folder and restart, or copy it again, or remove {note_path} to give up what only it has",
+                note.folder.display()
+            )))
+        }
         (Some(note), Some(mark)) if note.id == mark => Ok(StoreDecision::Ours(mark)),
         (Some(_), Some(_)) => Err(Error::unavailable(format!(
             "the blocks in {blocks} do not belong to this peer: another disk is mounted there; mount the right one, \
@@ -176,7 +213,7 @@ pub(super) fn examine(place: &StoreLocation) -> Result<StoreDecision> {
         (None, None) if place.has_store()? => Ok(StoreDecision::Ours(new_id()?)),
         (None, None) => {
             let inside = place.blocks.starts_with(&place.home);
-            match mounts::unmounted(&place.blocks) {
+            match mounts::unmounted(&place.blocks)? {
                 Some(missing) => Err(Error::unavailable(format!(
                     "the disk for the blocks is missing: /etc/fstab expects {} at {}, but nothing is mounted there; \
                      mount it (mount {})",
@@ -184,7 +221,7 @@ pub(super) fn examine(place: &StoreLocation) -> Result<StoreDecision> {
                     missing.point.display(),
                     missing.point.display()
                 ))),
-                None if !inside && durable::above(&place.blocks).is_some_and(|above| !above.exists()) => {
+                None if !inside && !lookup::exists(durable::folder_of(&place.blocks))? => {
                     Err(Error::unavailable(format!(
                         "the disk for the blocks is missing: {} does not exist; mount the disk, or create that folder",
                         durable::folder_of(&place.blocks).display()
@@ -211,8 +248,18 @@ pub(super) fn settle(place: &StoreLocation, found: &StoreDecision) -> Result<()>
     if place.read_mark()?.as_deref() != Some(id) {
         write_private(&place.blocks.join(ID_FILE), format!("{id}\n").as_bytes())?;
     }
-    let note = StoreMarker { id: id.clone(), folder: place.blocks.clone(), apart: place.is_apart() };
-    if place.read_note()?.as_ref() != Some(&note) {
+    let earlier = place.read_note()?;
+    let mut moves = place.moves()?;
+    if let Some(earlier) = earlier.as_ref().filter(|earlier| earlier.folder != place.blocks) {
+        let next = earlier.moves.max(moves).saturating_add(1);
+        match write_private(&place.blocks.join(MOVES_FILE), format!("{next}\n").as_bytes()) {
+            // A full store must still open.
+            Err(error) if error.kind() == Kind::Full => {}
+            written => moves = written.map(|()| next)?,
+        }
+    }
+    let note = StoreMarker { id: id.clone(), folder: place.blocks.clone(), apart: place.is_apart()?, moves };
+    if earlier.as_ref() != Some(&note) {
         let text = serde_json::to_string_pretty(&note)
             .map_err(|e| Error::internal(format!("the note of the block store: {e}")))?;
         write_private(&place.note(), (text + "\n").as_bytes())?;
@@ -260,6 +307,30 @@ mod tests {
         let error = examine(place).expect_err("refused");
         assert_eq!(before, count(), "nothing was created");
         error.message().to_owned()
+    }
+
+    #[test]
+    fn the_copy_that_a_move_has_left_behind_is_refused_once_the_store_has_gone_on() {
+        let Case { place: old, _tmp: tmp } = &case();
+        let new = &StoreLocation { blocks: tmp.path().join("larger"), ..old.clone() };
+        let write_blocks = |place: &StoreLocation, bytes| {
+            std::fs::write(place.blocks.join("00000001.blocks"), bytes).unwrap()
+        };
+        made(old);
+        std::fs::create_dir(&new.blocks).unwrap();
+        std::fs::copy(old.blocks.join(ID_FILE), new.blocks.join(ID_FILE)).unwrap();
+        write_blocks(old, "one");
+        assert!(refusal(new).contains("copy it again"));
+        write_blocks(new, "one");
+        settle(new, &examine(new).unwrap()).unwrap();
+        examine(old).expect("nothing has been added yet");
+        write_blocks(new, "one, two");
+        assert!(refusal(old).contains(&format!("older copy of the block store in {}", new.blocks.display())));
+
+        let remounted = StoreLocation { blocks: tmp.path().join("elsewhere"), ..old.clone() };
+        std::fs::rename(&new.blocks, &remounted.blocks).unwrap();
+        assert!(refusal(old).contains("older copy"));
+        examine(&remounted).expect("the newer one");
     }
 
     #[test]

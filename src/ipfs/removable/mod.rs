@@ -61,8 +61,6 @@ const SLOW_OPENING: Duration = Duration::from_millis(500);
 /// An opening without progress for this long counts as a disk that hangs. One commit of a large index can
 /// take minutes.
 const STALLED_OPENING: Duration = Duration::from_secs(600);
-/// How long a node whose disk is gone may take to close before it is abandoned.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Produces the node's configuration. Called at every opening, because the identity and key are stored with
 /// the blocks.
@@ -179,7 +177,7 @@ pub fn check_present(location: &StoreLocation) -> Result<()> {
 
 /// Fails if `folder` is under an fstab mount point at which nothing is mounted.
 pub fn check_mounted(folder: &std::path::Path) -> Result<()> {
-    match mounts::unmounted(folder) {
+    match mounts::unmounted(folder)? {
         None => Ok(()),
         Some(missing) => Err(Error::unavailable(format!(
             "the disk of {} is missing: /etc/fstab expects {} at {}, but nothing is mounted there; mount it (mount \
@@ -347,13 +345,8 @@ impl Inner {
         self.changes.lock().clear();
         if let Some(node) = left {
             runtime::spawn(async move {
-                let close = async {
-                    node.close().await;
-                    Ok(())
-                };
-                if let Err(error) = runtime::timeout(CLOSE_TIMEOUT, "closing the block store", close).await {
-                    log::warn!(target: "embedded", "{error}");
-                }
+                node.close().await;
+                node.blocks().release().await;
             })
             .detach();
         }
@@ -455,7 +448,7 @@ async fn watch(inner: Weak<Inner>) {
         }
         match inner.reopen().await {
             Ok(node) => inner.set_available(node),
-            // Earlier requests still hold the old store open.
+            // The old store is still closing.
             Err((_, error)) if error.kind() == Kind::Conflict => {}
             Err((cause, error)) => {
                 inner.set_unavailable(error);

@@ -6,9 +6,11 @@
 //! An empty mount point that a sandbox has bind-mounted onto itself must never be mistaken for a mounted
 //! disk.
 
+use pinfold_base::error::{Context as _, Result};
 use pinfold_base::lookup::{self, hint};
 use pinfold_base::snap::DeniableAccess;
 use std::ffi::OsString;
+use std::io::ErrorKind;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -208,13 +210,20 @@ fn is_missing(devices: &Path, device: u64) -> bool {
 }
 
 /// Finds an fstab mount point at or above `path` at which nothing is mounted.
-pub fn unmounted(path: &Path) -> Option<MissingMount> {
-    let (mountinfo, fstab) = (mountinfo()?, std::fs::read_to_string(FSTAB).ok()?);
+pub fn unmounted(path: &Path) -> Result<Option<MissingMount>> {
+    let Some(mountinfo) = mountinfo() else { return Ok(None) };
+    let fstab = match std::fs::read(FSTAB) {
+        // A sandbox may hide it for good.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+            return Ok(None)
+        }
+        read => read.context(format!("reading {FSTAB}"))?,
+    };
     let same_device = |point: &Path| {
         let device = |path: &Path| path.metadata().map(|m| m.dev()).ok();
         point.parent().is_some_and(|above| device(point) == device(above))
     };
-    unmounted_in(&fstab, &mountinfo, &real(path), same_device)
+    Ok(unmounted_in(&String::from_utf8_lossy(&fstab), &mountinfo, &real(path), same_device))
 }
 
 fn unmounted_in(

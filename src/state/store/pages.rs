@@ -207,22 +207,26 @@ pub const VERIFIED: u64 = 64 << 20;
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Corrupt`] with the first fault; [`pinfold_base::Kind::Version`] if the file has
-/// another word size, as when a card moves from a 32-bit to a 64-bit system.
+/// another word size, as when a card moves from a 32-bit to a 64-bit system; [`pinfold_base::Kind::Io`] if it
+/// cannot be read.
 pub fn verify(file: &Path) -> Result<()> {
-    let size = std::fs::metadata(file).map_or(0, |meta| meta.len());
+    let size = pinfold_base::lookup::metadata(file)?.map_or(0, |meta| meta.len());
     if size == 0 {
         return Ok(());
     }
     check_word_size(file)?;
-    let found = PageFile::open(file, None).map(|pages| match size <= VERIFIED {
-        true => pages.walk(&[], &mut |_, _, _| ()),
-        false => PageReport::default(),
-    });
-    let fault = match found {
-        Ok(found) if found.is_whole() => return Ok(()),
-        Ok(found) => found.faults.into_iter().next().unwrap_or_default(),
-        Err(fault) => fault,
+    let first_fault = || match PageFile::open(file, None) {
+        Ok(pages) if size <= VERIFIED => pages.walk(&[], &mut |_, _, _| ()).faults.into_iter().next(),
+        opened => opened.err(),
     };
+    if first_fault().is_none() {
+        return Ok(());
+    }
+    // A disk that does not answer says nothing about the file.
+    File::open(file).and_then(|mut opened| std::io::copy(&mut opened, &mut std::io::sink())).map_err(|error| {
+        Error::io(here(format!("the database {} cannot be read ({error}): check the disk; if that lasts, `pinfold state check` says what to do", file.display())))
+    })?;
+    let Some(fault) = first_fault() else { return Ok(()) };
     Err(Error::corrupt(here(format!(
         "the database {} is damaged: {fault}; `pinfold state check` says what to do",
         file.display()

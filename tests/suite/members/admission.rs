@@ -12,6 +12,7 @@ use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE};
+use support::files::becomes;
 use support::http::send;
 use support::wait_for;
 
@@ -167,7 +168,7 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
 
 #[test]
 #[ignore = "slow: long waits"]
-fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
+fn a_board_that_missed_a_removal_serves_the_members_that_it_knows_until_it_learns_of_it() {
     let (stale, thief) = (3, 4);
     let mut cluster = Cluster::with(5, |n, config| {
         // These two start without a majority. On the others, the same limit would apply to the removal.
@@ -188,11 +189,16 @@ fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
     cluster.peers[..stale].iter_mut().for_each(Peer::kill);
 
     cluster.peers[stale..].iter_mut().for_each(|peer| peer.start(&["daemon"]));
-    wait_for("a connection between their IPFS nodes", PATIENCE, || {
-        let peers = send(cluster.peers[thief].proxy(), "POST", "/api/v0/swarm/peers", &[], None)?.text();
-        peers.contains("12D3Koo").then_some(()).ok_or(peers)
-    });
-    assert_eq!((read(&cluster.peers[stale]), read(&cluster.peers[thief])), (200, 504));
+    becomes((200, 200), || (read(&cluster.peers[stale]), read(&cluster.peers[thief])));
+
+    // The old secret alone is not enough.
+    let mut stranger = Peer::init(cluster.path("stranger"), "stranger", &secret(&cluster.peers[stale]));
+    stranger.edit(|config| config["api"]["gateway"]["retrieval_timeout"] = "3s".into());
+    stranger.start(&["daemon"]);
+    let address = cluster.peers[stale].json("GET", "/id")["ipfs"]["addresses"][0].take();
+    let connect = format!("/api/v0/swarm/connect?arg={}", address.as_str().expect("an address"));
+    assert_eq!(send(stranger.proxy(), "POST", &connect, &[], None).expect("an answer").status, 200);
+    assert_eq!(read(&stranger), 504);
 
     cluster.peers[..stale].iter_mut().for_each(|peer| peer.spawn(&["daemon"]));
     cluster.peers[..stale].iter_mut().for_each(Peer::wait_ready);
@@ -200,6 +206,21 @@ fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
         200 => Ok(()),
         status => Err(status.to_string()),
     });
+    // The stolen board may have stopped by now, because it has learnt of its removal too.
+    let stolen_gateway = cluster.peers[thief].gateway();
+    becomes(false, || send(stolen_gateway, "GET", &path, &[], None).is_ok_and(|answer| answer.status == 200));
+}
+
+#[test]
+fn without_a_majority_a_board_that_restarts_serves_its_neighbour() {
+    let mut cluster = Cluster::of(4);
+    let (file, holder) = (cluster.local("letters", &[("ann", "keep me")]), cluster.peers[0].id());
+    cluster.peers[0].does(&["add", &file, "--allocations", &holder, "--rmin", "1", "--rmax", "1", "--wait"]);
+    becomes(["letters"], || cluster.peers[1].names(""));
+    cluster.peers[2..].iter_mut().for_each(Peer::kill);
+    cluster.peers[0].stop();
+    cluster.peers[0].spawn(&["daemon"]);
+    becomes(b"keep me", || cluster.peers[1].ctl(&["cat", "letters/ann"]).stdout);
 }
 
 #[test]

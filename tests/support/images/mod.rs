@@ -18,6 +18,7 @@ pub mod disk;
 pub mod files;
 pub mod migration;
 pub mod node;
+pub mod node_calls;
 pub mod search;
 pub mod store;
 pub mod sweep;

@@ -123,8 +123,8 @@ impl HealthService {
     pub fn vitals_here(&self) -> BoardVitals {
         let sensors = self.vitals.sensors.lock().clone();
         let node = self.local.ipfs.embedded();
-        if let Some(node) = &node {
-            let (used, limit) = (node.blocks().usage().bytes, node.blocks().storage_max());
+        let measured = node.as_ref().map(|node| (node.blocks().usage().bytes, node.blocks().storage_max()));
+        if let Some((used, Ok(limit))) = measured {
             self.vitals.space.lock().record(space::today(), used, limit);
         }
         let full_in_days = self.vitals.space.lock().full_in_days(space::today());

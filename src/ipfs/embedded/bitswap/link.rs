@@ -203,9 +203,14 @@ impl Shared {
         });
         let server = shared.clone();
         let serve = runtime::spawn(async move {
-            server.host.keys().until_confirmed().await;
-            for peer in server.state.lock().peers.values() {
-                let _ = peer.wake.try_send(());
+            let (keys, mut is_confirmed) = (server.host.keys(), false);
+            while !is_confirmed {
+                // A member's node is recognised only once its ping has arrived, which nothing announces here.
+                smol::future::or(keys.until_confirmed(), runtime::sleep(TICK)).await;
+                is_confirmed = keys.is_confirmed();
+                for peer in server.state.lock().peers.values() {
+                    let _ = peer.wake.try_send(());
+                }
             }
         });
         shared.state.lock().tasks.extend([accept, maintain, serve]);
@@ -675,15 +680,15 @@ impl Shared {
     /// The next message for a peer, `None` when there is nothing to say now.
     async fn prepare(&self, peer: PeerId) -> Option<EncodedMessage<'_>> {
         loop {
+            let may_serve = self.host.keys().may_serve(&peer);
             let (list, jobs, refused, target) = {
                 let mut state = self.state.lock();
                 let now = Instant::now();
                 let list = state.client.take(&peer, ENTRIES, now);
                 let State { client, peers, .. } = &mut *state;
                 let ledger = &mut peers.get_mut(&peer)?.ledger;
-                // Wants stay in the ledger until it is certain that their peer still belongs to the network.
-                let mut jobs =
-                    if self.host.keys().is_confirmed() { ledger.take(LOOKUPS) } else { Vec::new() };
+                // Wants stay in the ledger until their peer is known to belong to the network.
+                let mut jobs = if may_serve { ledger.take(LOOKUPS) } else { Vec::new() };
                 for job in &mut jobs {
                     job.send_dont_have &= !client.fetches_for(&self.host.peer_id(), &peer, &job.cid, now);
                 }

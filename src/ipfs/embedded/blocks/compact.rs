@@ -10,8 +10,8 @@
 //! that is mostly live, or whose copies would not fit, has holes punched instead. Gaps smaller than a file
 //! system page then stay allocated until the segment can be copied.
 //!
-//! Damage must not spread: holes are made only if the entries of a segment add up to its account, and a
-//! segment from which a lost block may yet be read is left alone.
+//! Damage must not spread: holes are made only if the entries of a segment add up to its account, only
+//! verified bytes are copied, and the place of a lost block is neither erased nor deleted.
 
 use super::accounts::SegmentUsage;
 use super::free_space::WritePurpose;
@@ -20,7 +20,9 @@ use super::recover::mark_in;
 use super::segment::{name_of, take_bytes, FILE_HEADER, PAGE};
 use super::writer::WriterOp;
 use super::{BlockStore, Entry, Shared};
+use crate::unixfs::hash::RAW;
 use bytes::Bytes;
+use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime;
@@ -107,7 +109,9 @@ impl BlockStore {
     fn copy_policy(&self) -> CopyPolicy {
         if self.shared.folder.is_on_btrfs() {
             CopyPolicy::NoHoles
-        } else if self.shared.is_short() || self.usage().bytes > self.storage_max() / 4 * 3 {
+        } else if self.shared.is_short()
+            || self.storage_max().is_ok_and(|max| self.usage().bytes > max / 4 * 3)
+        {
             CopyPolicy::Tight
         } else {
             CopyPolicy::Roomy
@@ -116,6 +120,11 @@ impl BlockStore {
 
     /// Compacts one segment. Returns its dead bytes if it should have been copied but space was lacking.
     async fn reclaim(&self, mut victim: SparseSegment, is_sealed: bool, policy: CopyPolicy) -> Result<u64> {
+        let (shared, number) = (self.shared.clone(), victim.number);
+        if !runtime::unblock(move || shared.spared_in(number)).await?.is_empty() {
+            // The file has to stay, so copying its blocks would free nothing.
+            return self.punch_holes(number).await.map(|_| 0);
+        }
         let skip_punching = victim.is_mostly_dead()
             || policy == CopyPolicy::NoHoles && policy.is_worth_copying(&victim.account, victim.length);
         if !(is_sealed && skip_punching && self.has_room_for(&victim, WritePurpose::Blocks).await) {
@@ -157,14 +166,29 @@ impl BlockStore {
         Ok(freed)
     }
 
+    /// The intact blocks. The others are listed as lost.
+    fn read_for_copy(&self, entries: Vec<Entry>) -> Result<Vec<(Entry, Bytes)>> {
+        let mut blocks = Vec::new();
+        for mut entry in entries {
+            let by_hash = || self.get(&Cid::new_v1(RAW, entry.record.hash));
+            let data = match self.shared.read_summed(&entry).map_or_else(by_hash, |data| Ok(Some(data))) {
+                Err(error) if error.kind() == Kind::Corrupt => None,
+                data => data?,
+            };
+            entry.record.is_leaf = self.shared.is_leaf(&entry)?;
+            blocks.extend(data.map(|data| (entry, data)));
+        }
+        Ok(blocks)
+    }
+
     /// Copies a segment's live blocks and deletes the segment. It is kept if any of them is unreadable.
     async fn move_out(&self, victim: &SparseSegment) -> Result<()> {
         let mut batches = Listing::of_file(&self.shared, victim.number, &victim.account).into_stream();
         while let Some(mut entries) = batches.try_next().await? {
             while !entries.is_empty() {
-                let (shared, some) = (self.shared.clone(), take_bytes(&mut entries, MOVE_BYTES));
-                let (blocks, are_checked) = runtime::unblock(move || shared.read_for_copy(some)).await?;
-                self.ask(|reply| WriterOp::Move { blocks, are_checked, reply }).await?;
+                let (store, some) = (self.clone(), take_bytes(&mut entries, MOVE_BYTES));
+                let blocks = runtime::unblock(move || store.read_for_copy(some)).await?;
+                self.ask(|reply| WriterOp::Move { blocks, reply }).await?;
             }
         }
         self.ask(|reply| WriterOp::Drop { segment: victim.number, reply }).await
@@ -177,7 +201,7 @@ fn gaps_in(shared: &Arc<Shared>, number: u32) -> Result<Vec<Range<u64>>> {
     let txn = shared.tables.read()?;
     let (account, mark) = (shared.account_in(&txn, number)?, mark_in(shared, &txn)?);
     drop(txn);
-    let Some(length) = shared.folder.size_of(&name_of(number)).filter(|_| number <= mark.0) else {
+    let Some(length) = shared.folder.size_of(&name_of(number))?.filter(|_| number <= mark.0) else {
         return Ok(Vec::new());
     };
     let end = if number == mark.0 { mark.1 } else { length };
@@ -208,9 +232,8 @@ impl Shared {
     /// Segments with reclaimable space, in ascending order of live bytes.
     fn victims(&self, policy: CopyPolicy) -> Result<Vec<SparseSegment>> {
         let mut victims = Vec::new();
-        let spared = self.segments_with_losses()?;
-        for (number, account) in self.accounts()?.into_iter().filter(|(number, _)| !spared.contains(number)) {
-            let length = self.folder.size_of(&name_of(number)).unwrap_or(0);
+        for (number, account) in self.accounts()? {
+            let length = self.folder.size_of(&name_of(number))?.unwrap_or(0);
             let victim = SparseSegment { number, account, length };
             if victim.is_mostly_dead()
                 || victim.has_new_garbage()
@@ -221,21 +244,5 @@ impl Shared {
         }
         victims.sort_unstable_by_key(|victim| (victim.account.bytes, victim.number));
         Ok(victims)
-    }
-
-    /// The blocks that can be read, and whether all of them match their checksums.
-    fn read_for_copy(&self, entries: Vec<Entry>) -> Result<(Vec<(Entry, Bytes)>, bool)> {
-        let (mut blocks, mut are_checked) = (Vec::new(), true);
-        for mut entry in entries {
-            let mut data = self.read_summed(&entry);
-            if data.is_none() {
-                are_checked = false;
-                let read = self.read(&entry.record.hash)?;
-                data = read.filter(|(found, _)| found.id == entry.id).and_then(|(_, data)| data);
-            }
-            entry.record.is_leaf = self.is_leaf(&entry)?;
-            blocks.extend(data.map(|data| (entry, data)));
-        }
-        Ok((blocks, are_checked))
     }
 }

@@ -5,8 +5,9 @@
 //! opened once, and segments are opened, created and removed through that handle, which stays tied to the
 //! disk. [`DirHandle::is_still_there`] checks whether the path still leads to it.
 
-use pinfold_base::error::{Context, Result};
+use pinfold_base::error::{Context, Error, Result};
 use rustix::fs::{AtFlags, Mode, OFlags};
+use rustix::io::Errno;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -69,10 +70,15 @@ impl DirHandle {
         }
     }
 
-    /// The length of a file, or `None` if it is missing or inaccessible.
-    pub(super) fn size_of(&self, name: &str) -> Option<u64> {
-        let stat = rustix::fs::statat(&self.dir, name, AtFlags::empty()).ok()?;
-        u64::try_from(stat.st_size).ok()
+    /// The length of a file, or `None` if it is missing.
+    pub(super) fn size_of(&self, name: &str) -> Result<Option<u64>> {
+        match rustix::fs::statat(&self.dir, name, AtFlags::empty()) {
+            Ok(stat) => Ok(Some(stat.st_size.unsigned_abs())),
+            Err(Errno::NOENT) => Ok(None),
+            Err(error) => {
+                Err(Error::from_io(format!("looking at {}", self.shown(name).display()), &error.into()))
+            }
+        }
     }
 
     pub(super) fn remove(&self, name: &str) -> std::io::Result<()> {
@@ -138,7 +144,7 @@ mod tests {
         held.file("one", OFlags::CREATE | OFlags::WRONLY).expect("made");
         assert!(aside.join("one").exists() && !place.join("one").exists());
         assert_eq!(held.names().expect("names").iter().filter(|n| !n.starts_with('.')).count(), 1);
-        assert_eq!((held.size_of("one"), held.size_of("two")), (Some(0), None));
+        assert_eq!((held.size_of("one"), held.size_of("two")), (Ok(Some(0)), Ok(None)));
         held.remove("one").expect("removed");
         assert!(!aside.join("one").exists());
     }

@@ -37,7 +37,7 @@ pub(crate) type Table = Database<'static, Bytes, Bytes>;
 #[derive(Clone)]
 pub(crate) struct Tables {
     readers: Arc<ReaderPool>,
-    env: Env<WithoutTls>,
+    map_size: u64,
     dir: Arc<DirHandle>,
     /// Reserved space that lets deletions commit on a full disk.
     spare: Arc<ReservedSpace>,
@@ -82,7 +82,7 @@ impl Tables {
         let folder = dir.path();
         // Releases up to 0.7 reserve space in this separate file.
         let _ = dir.remove("ballast");
-        let (mut size, length) = (map_size, dir.size_of(FILE).unwrap_or(0));
+        let (mut size, length) = (map_size, dir.size_of(FILE)?.unwrap_or(0));
         let opening = format!("opening {}", folder.display());
         let env = loop {
             // A file that has filled its map still gets room to delete and to migrate.
@@ -103,8 +103,8 @@ impl Tables {
         };
         let ([legacy, segments, meta, files, recent, removed, leaves], pins) = open_tables(&env)?;
         Ok(Tables {
-            readers: Arc::default(),
-            env,
+            map_size: env.info().map_size as u64,
+            readers: Arc::new(ReaderPool::of(env)),
             spare: Arc::new(ReservedSpace::behind(dir.file(FILE, OFlags::RDWR).ok())),
             dir: dir.clone(),
             refused: Arc::default(),
@@ -135,14 +135,14 @@ impl Tables {
             let stat = table.stat(txn);
             stat.map_or(0, |stat| (stat.branch_pages + stat.leaf_pages) as u64 * u64::from(stat.page_size))
         };
-        let (pins, map) = (bytes(self.pins), self.env.info().map_size as u64);
+        let (pins, map) = (bytes(self.pins), self.map_size);
         let all = pins + DigestedTable::ALL.iter().map(|table| bytes(table.of(self))).sum::<u64>();
         self.is_nearly_full.store(pins > self.pin_limit || all + self.pin_limit / 2 > map, Ordering::Relaxed);
     }
 
     /// Begins a read transaction, which must be kept short.
     pub(crate) fn read(&self) -> Result<Reader<'_>> {
-        self.readers.take(&self.env).map_err(|e| self.note("reading the index", e))
+        self.readers.take().map_err(|e| self.note("reading the index", e))
     }
 
     /// Runs `work` in a durable write transaction, waiting for any other writer. If the disk is full,
@@ -155,8 +155,9 @@ impl Tables {
         if self.dir.free().is_some_and(|free| free > PLENTY) {
             self.spare.load(RESERVED_BYTES);
         }
+        let env = self.readers.env().map_err(lmdb(doing))?;
         loop {
-            let mut txn = self.env.write_txn().map_err(|e| self.note("writing the index", e))?;
+            let mut txn = env.write_txn().map_err(|e| self.note("writing the index", e))?;
             let committed = work(self, &mut txn).and_then(|()| txn.commit());
             self.readers.invalidate();
             let Err(error) = committed else {
@@ -171,7 +172,7 @@ impl Tables {
                 error = Error::full(format!("{error} (the disk is full)"));
             }
             // Holding a write transaction keeps the file from growing while the reserve is released.
-            let write_lock = self.env.write_txn();
+            let write_lock = env.write_txn();
             if error.kind() != Kind::Full || write_lock.is_err() || !self.spare.give_up() {
                 return Err(error);
             }
@@ -194,9 +195,14 @@ impl Tables {
         self.refused.get().cloned()
     }
 
+    /// Makes all later transactions fail, so that the file can be opened again. Blocking.
+    pub(super) fn close(&self) {
+        self.readers.close();
+    }
+
     /// Bytes that the file takes.
     pub(super) fn size(&self) -> u64 {
-        self.env.real_disk_size().unwrap_or(0)
+        self.readers.env().and_then(|env| env.real_disk_size()).unwrap_or(0)
     }
 }
 

@@ -4,19 +4,17 @@
 //! below a pin. It leaves in the transaction that indexes it again. The rows are in the `meta` table.
 
 use super::env::{lmdb, Tables};
-use super::notes::{DAMAGED, UNREAD};
-use super::segment::{BlockLocation, Segment};
+use super::notes::{DAMAGED, SEARCH_DUE, UNREAD};
+use super::segment::{BlockLocation, Record};
 use super::writer::WriterOp;
 use super::{BlockStore, Hash, Shared};
 use crate::unixfs::{hash, may_link};
-use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::Notify;
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 /// A key is this prefix and the block's multihash.
@@ -29,18 +27,20 @@ const FORMAT: u8 = 1;
 pub(super) struct LossRecord {
     /// Its entry, or what remained of its bytes, showed a dag-pb node without links.
     leaf: bool,
-    /// The block's location, if the read failed or its file is damaged. The failure may be temporary, and
-    /// this may be the only copy.
-    unread: Option<[u8; 12]>,
+    /// Where the block was, unless a walk has found it missing. The disk may return it after all, and it may be
+    /// the only copy.
+    location: Option<[u8; 12]>,
+}
+
+/// A block on the list.
+pub(crate) struct LostBlock {
+    pub hash: Hash,
+    pub(super) at: Option<BlockLocation>,
 }
 
 impl LossRecord {
-    pub(super) fn damaged(leaf: bool) -> LossRecord {
-        LossRecord { leaf, unread: None }
-    }
-
-    pub(super) fn unreadable(at: BlockLocation, leaf: bool) -> LossRecord {
-        LossRecord { leaf, unread: Some(at.to_bytes()) }
+    pub(super) fn at(location: BlockLocation, leaf: bool) -> LossRecord {
+        LossRecord { leaf, location: Some(location.to_bytes()) }
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
@@ -70,13 +70,20 @@ pub(crate) struct LossTracker {
     pub(crate) changed: Notify,
     /// Notified when the pins have to be searched for missing blocks.
     pub(crate) suspect: Notify,
+    /// Notified when the places of lost blocks are worth reading again at once.
+    pub(crate) reread: Notify,
 }
 
 impl LossTracker {
     pub(super) fn load(tables: &Tables) -> Result<LossTracker> {
         let txn = tables.read()?;
         let listed = tables.meta.range(&txn, &KEYS).map_err(lmdb("reading the lost blocks"))?.count();
-        Ok(LossTracker { listed: AtomicU64::new(listed as u64), ..LossTracker::default() })
+        let search = tables.meta.get(&txn, SEARCH_DUE).map_err(lmdb("reading the block index"))?;
+        Ok(LossTracker {
+            listed: AtomicU64::new(listed as u64),
+            search_is_due: search.is_some().into(),
+            ..LossTracker::default()
+        })
     }
 
     /// Blocks on the list.
@@ -103,12 +110,13 @@ impl LossTracker {
         self.search_is_due.load(SeqCst)
     }
 
-    pub(crate) fn note_searched(&self) {
+    pub(super) fn note_searched(&self) {
         self.search_is_due.store(false, SeqCst);
     }
 
     pub(super) fn note_damage(&self, blocks: u64) {
         self.found.fetch_add(blocks, SeqCst);
+        self.reread.notify();
         self.changed.notify();
     }
 
@@ -140,18 +148,38 @@ impl Shared {
         row.map(LossRecord::decode).transpose()
     }
 
-    /// The segments from which a lost block may yet be read. That includes those which recovery could not
-    /// read through.
-    pub(super) fn segments_with_losses(&self) -> Result<BTreeSet<u32>> {
-        let error = lmdb("reading the lost blocks");
-        let txn = self.tables.read()?;
-        let unread = self.lengths(DAMAGED)?.into_iter().filter(|(_, shape)| *shape == UNREAD);
-        let mut segments = BTreeSet::from_iter(unread.map(|(number, _)| number));
-        for row in self.tables.meta.range(&txn, &KEYS).map_err(&error)? {
-            let at = LossRecord::decode(row.map_err(&error)?.1)?.unread;
-            segments.extend(at.map(|at| BlockLocation::from_bytes(&at)).transpose()?.map(|at| at.segment));
+    /// Passes up to `limit` lost blocks to `visit`, in the order of their hashes.
+    pub(super) fn each_lost(
+        &self,
+        after: Option<Hash>,
+        limit: usize,
+        mut visit: impl FnMut(LostBlock),
+    ) -> Result<()> {
+        let (error, after) = (lmdb("reading the lost blocks"), after.map(|hash| key_of(&hash.to_bytes())));
+        let (txn, keys) = (self.tables.read()?, (after.as_deref().map_or(KEYS.0, Bound::Excluded), KEYS.1));
+        for row in self.tables.meta.range(&txn, &keys).map_err(&error)?.take(limit) {
+            let (key, value) = row.map_err(&error)?;
+            let hash = Hash::from_bytes(&key[PREFIX.len()..])
+                .map_err(|_| Error::corrupt("a damaged key in the list of lost blocks"))?;
+            let at =
+                LossRecord::decode(value)?.location.map(|at| BlockLocation::from_bytes(&at)).transpose()?;
+            visit(LostBlock { hash, at });
         }
-        Ok(segments)
+        Ok(())
+    }
+
+    /// The parts of a segment from which a lost block may yet be read, in order. That is all of it if recovery
+    /// could not read it through.
+    pub(super) fn spared_in(&self, segment: u32) -> Result<Vec<Range<u64>>> {
+        let is_unread = self.lengths(DAMAGED)?.get(&segment) == Some(&UNREAD);
+        let mut spared = Vec::from_iter(is_unread.then_some(0..u64::MAX));
+        self.each_lost(None, usize::MAX, |LostBlock { hash, at }| {
+            spared.extend(
+                at.filter(|at| at.segment == segment).map(|at| Record { hash, at, is_leaf: false }.span()),
+            );
+        })?;
+        spared.sort_unstable_by_key(|span| span.start);
+        Ok(spared)
     }
 }
 
@@ -160,18 +188,10 @@ impl BlockStore {
         &self.shared.losses
     }
 
-    /// The first `limit` lost blocks.
-    pub(crate) fn lost(&self, limit: usize) -> Result<Vec<Hash>> {
-        let error = lmdb("reading the lost blocks");
-        let txn = self.shared.tables.read()?;
-        let rows = self.shared.tables.meta.range(&txn, &KEYS).map_err(&error)?;
-        rows.take(limit)
-            .map(|row| {
-                let (key, _) = row.map_err(&error)?;
-                Hash::from_bytes(&key[PREFIX.len()..])
-                    .map_err(|_| Error::corrupt("a damaged key in the list of lost blocks"))
-            })
-            .collect()
+    /// The next `limit` lost blocks, in the order of their hashes.
+    pub(crate) fn lost(&self, after: Option<Hash>, limit: usize) -> Result<Vec<LostBlock>> {
+        let mut lost = Vec::new();
+        self.shared.each_lost(after, limit, |block| lost.push(block)).map(|()| lost)
     }
 
     pub(crate) fn is_lost(&self, cid: &Cid) -> Result<bool> {
@@ -185,12 +205,9 @@ impl BlockStore {
         Ok(may_link(cid) && !is_leaf)
     }
 
-    /// A block that the disk refused to read earlier, if it can be read now.
-    pub(crate) fn read_again(&self, hash: &Hash) -> Option<Bytes> {
-        let at = BlockLocation::from_bytes(&self.shared.loss_of(hash).ok()??.unread?).ok()?;
-        // Bypass the cache of open segments: the file may have been replaced.
-        let data = Segment::open(&self.shared.folder, at.segment).ok()??.read(hash, at).ok()?;
-        hash::matches(hash, &data).ok()?.then_some(data)
+    /// Records that every block that a pin lacks is on the list.
+    pub(crate) async fn note_searched(&self) -> Result<()> {
+        self.ask(|reply| WriterOp::Searched { reply }).await
     }
 
     /// Lists the given blocks as lost, unless they are stored or already listed.
@@ -199,7 +216,7 @@ impl BlockStore {
         self.ask(|reply| WriterOp::Missing { hashes, reply }).await
     }
 
-    /// Empties the list because no pin needs its blocks, unless one was lost since `generation`.
+    /// Empties the list because nothing needs its blocks, unless one was lost since `generation` or has a lease.
     pub(crate) async fn dismiss_lost(&self, generation: u64) -> Result<()> {
         self.ask(|reply| WriterOp::Dismiss { generation, reply }).await
     }

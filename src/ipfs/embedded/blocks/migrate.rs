@@ -68,7 +68,7 @@ impl LocationSort {
     fn new(shared: &Shared) -> Result<LocationSort> {
         let (mut ranks, mut total) = (BTreeMap::new(), 0);
         for (number, account) in shared.accounts()? {
-            let length = shared.folder.size_of(&name_of(number)).unwrap_or(0).max(1);
+            let length = shared.folder.size_of(&name_of(number))?.unwrap_or(0).max(1);
             ranks.insert(number, FileRank { blocks_before: total, blocks: account.blocks, length });
             total += account.blocks;
         }

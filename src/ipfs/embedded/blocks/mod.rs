@@ -15,7 +15,7 @@
 //! * There is one writer thread. Puts that arrive during a flush share the next one.
 //! * Removing a block only deletes its index entry; [compaction](compact) reclaims the space.
 //! * A block that cannot be read back is removed from the index and listed as [`lost`] until it is stored
-//!   again.
+//!   again. Its place is spared and [read again](reread) meanwhile.
 //! * Damage costs only the blocks that fail their hash ([`recover`]). A damaged index is rebuilt ([`repair`],
 //!   [`rebuild`]).
 //! * Puts never take disk usage beyond `storage_max`, or into the file system's reserve ([`free_space`]).
@@ -45,8 +45,10 @@ mod readers;
 mod rebuild;
 mod recover;
 mod repair;
+mod reread;
 mod rewrite;
 mod scrub;
+mod second_opinion;
 mod segment;
 pub mod survey;
 #[cfg(test)]
@@ -67,7 +69,6 @@ use cid::Cid;
 use dir_handle::DirHandle;
 use env::Tables;
 use futures::stream::BoxStream;
-use index::rows::IndexRows;
 use index::Index;
 use leases::Leases;
 use listing::Listing;
@@ -80,9 +81,12 @@ use roaring::RoaringTreemap;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use segment::{Record, Segment};
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
 use writer::{BlockWriter, WriterOp};
 
 pub(crate) use cid::Hash;
@@ -91,7 +95,8 @@ pub(crate) use cid::Hash;
 const QUEUE_CAPACITY: usize = 256;
 /// Segment files kept open for reading.
 const OPEN_SEGMENTS: usize = 64;
-/// Reads are retried, because compaction may move a block between the lookup and the read.
+/// Reads are retried, because compaction may move a block between the lookup and the read, and because
+/// a disk may fail only once.
 const READ_ATTEMPTS: usize = 4;
 /// Bytes that hold the tag and the length of a dag-pb node's data field.
 const LEAF_HEAD: usize = 8;
@@ -108,6 +113,8 @@ pub struct StoreConfig {
     pub segment_size: u64,
     /// Address space for `data.mdb`, which limits the number of pins.
     pub map_size: u64,
+    /// How long opening waits for an unreadable index, before it takes the index for damaged.
+    pub read_patience: Duration,
     pub progress: Arc<OpeningProgress>,
 }
 
@@ -125,6 +132,7 @@ impl StoreConfig {
             reserve: Self::RESERVE,
             segment_size: Self::SEGMENT,
             map_size: env::MAP_SIZE,
+            read_patience: crate::slow_disk::SPIN_UP,
             progress: Arc::default(),
         }
     }
@@ -183,9 +191,9 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Whether the store has been dropped, so that the lease no longer protects anything.
+    /// Whether the store has been dropped or released, so that the lease no longer protects anything.
     pub fn is_over(&self) -> bool {
-        self.shared.strong_count() == 0
+        self.shared.upgrade().is_none_or(|shared| shared.lock.lock().is_none())
     }
 
     pub(crate) fn id(&self) -> LeaseId {
@@ -223,11 +231,21 @@ struct Shared {
     open: Mutex<OpenSegments>,
     leases: Mutex<Leases>,
     losses: LossTracker,
+    /// When recovery ended.
+    opened: OnceLock<Instant>,
+    /// The parts of block files that recovery could not read.
+    unread: Mutex<VecDeque<(u32, Range<u64>)>>,
     /// Bytes of all segment files.
     bytes: AtomicU64,
     blocks: AtomicU64,
     /// Held while the store is open: one process per folder.
-    _lock: FileLock,
+    lock: Mutex<Option<FileLock>>,
+}
+
+enum ReadOutcome {
+    Intact(Bytes),
+    Damaged(Bytes),
+    Unreadable,
 }
 
 /// Segments open for reading, least recently used last.
@@ -258,7 +276,7 @@ impl BlockStore {
             return Err(Error::unavailable(format!("{} was just unmounted", folder.display())));
         }
         recover::claim_format(&tables, &dir)?;
-        let (index, faults) = Index::open(dir.clone(), IndexRows::read(&tables)?)?;
+        let (index, faults) = repair::open_index_files(&dir, &tables, &config, is_suspect)?;
         let shared = Arc::new(Shared {
             losses: LossTracker::load(&tables)?,
             tables,
@@ -275,10 +293,12 @@ impl BlockStore {
             leases: Mutex::new(Leases::new()),
             bytes: AtomicU64::new(0),
             blocks: AtomicU64::new(0),
-            _lock: lock,
+            lock: Mutex::new(Some(lock)),
+            unread: Mutex::default(),
+            opened: OnceLock::new(),
             config,
         });
-        repair::repair_index_files(&shared, faults, is_suspect)?;
+        repair::repair_index_files(&shared, faults)?;
         let recovered = BlockWriter::recover(shared.clone(), index_fault);
         if shared.index.damage().is_some() && !is_suspect {
             // Recovery has run into damage in files that were not verified.
@@ -287,6 +307,7 @@ impl BlockStore {
             return BlockStore::open_verifying(config, true);
         }
         let writer = recovered?;
+        shared.opened.get_or_init(Instant::now);
         let (ops, queue) = async_channel::bounded(QUEUE_CAPACITY);
         let thread =
             std::thread::Builder::new().name("pinfold-blocks".into()).spawn(move || writer.run(&queue));
@@ -352,18 +373,17 @@ impl BlockStore {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Some(Bytes::copy_from_slice(content)));
         }
-        let Some((entry, data)) = self.shared.read(cid.hash())? else { return Ok(None) };
+        let Some((entry, outcome)) = self.shared.read(cid.hash()).context(cid)? else { return Ok(None) };
         let record @ Record { at, .. } = entry.record;
-        let loss = match data {
-            Some(data) if hash::matches(cid.hash(), &data).map_err(|e| e.context(cid))? => {
+        let looks_like_leaf = match outcome {
+            ReadOutcome::Intact(data) => {
                 self.shared.note_content(&entry, &data);
                 return Ok(Some(data));
             }
-            Some(data) => {
-                LossRecord::damaged(self.shared.is_leaf(&entry)? || is_bare_data(&data, data.len()))
-            }
-            None => LossRecord::unreadable(at, self.shared.is_leaf(&entry)?),
+            ReadOutcome::Damaged(data) => is_bare_data(&data, data.len()),
+            ReadOutcome::Unreadable => false,
         };
+        let loss = LossRecord::at(at, self.shared.is_leaf(&entry)? || looks_like_leaf);
         if !self.shared.index.is_current(&entry) {
             // Collected or moved while it was read.
             return self.get(cid);
@@ -396,6 +416,7 @@ impl BlockStore {
     /// As [`BlockStore::get`], but from the disk itself, and without leaving the block in the page cache.
     pub fn verify(&self, cid: &Cid) -> Result<Option<Bytes>> {
         let at = self.find(cid)?.map(|entry| entry.record.at);
+        at.map_or(Ok(()), |at| self.shared.close_if_deleted(at.segment))?;
         let place = at.and_then(|at| Some((self.shared.segment(at.segment).ok()?, at)));
         place.iter().for_each(|(segment, at)| segment.reload(cid.hash(), *at));
         let block = self.get(cid);
@@ -406,6 +427,8 @@ impl BlockStore {
     /// Drops the stored copy of a block if it is damaged. Otherwise a put would skip the good copy as a
     /// duplicate.
     pub(crate) fn discard_if_damaged(&self, cid: &Cid) -> Result<()> {
+        let Some(entry) = self.find(cid)? else { return Ok(()) };
+        self.shared.close_if_deleted(entry.record.at.segment)?;
         match self.get_as_written(cid) {
             Err(error) if error.kind() != pinfold_base::Kind::Corrupt => Err(error),
             _ => Ok(()),
@@ -455,13 +478,17 @@ impl BlockStore {
     }
 
     /// The configured limit, or else the size to which the store could grow with the current free space.
-    pub fn storage_max(&self) -> u64 {
-        if self.shared.tables.is_nearly_full() {
-            return self.usage().bytes;
+    pub fn storage_max(&self) -> Result<u64> {
+        let Shared { tables, config, folder, .. } = &*self.shared;
+        if tables.is_nearly_full() {
+            return Ok(self.usage().bytes);
         }
-        self.shared.config.storage_max.unwrap_or_else(|| {
-            let free = self.shared.folder.free().unwrap_or(0);
-            self.usage().bytes + free.saturating_sub(self.shared.config.reserve)
+        let measured = || Some(self.usage().bytes + folder.free()?.saturating_sub(config.reserve));
+        config.storage_max.or_else(measured).ok_or_else(|| {
+            Error::io(format!(
+                "the free space of {} cannot be measured: check the disk",
+                folder.path().display()
+            ))
         })
     }
 
@@ -473,6 +500,18 @@ impl BlockStore {
         if let Some(thread) = thread {
             let _ = runtime::unblock(move || thread.join()).await;
         }
+    }
+
+    /// Closes the store, and lets it be opened again although requests still have handles to it. Whatever
+    /// needs the database then fails for them.
+    pub async fn release(&self) {
+        self.close().await;
+        let shared = self.shared.clone();
+        runtime::unblock(move || {
+            shared.tables.close();
+            shared.lock.lock().take();
+        })
+        .await;
     }
 
     // Support for pinning and garbage collection.
@@ -516,6 +555,7 @@ impl BlockStore {
     /// [`pinfold_base::Kind::Unavailable`] if a running upload or pin has too many blocks for its lease to
     /// track.
     pub(crate) fn begin_collection(&self) -> Result<()> {
+        self.check_read_through()?;
         self.shared.leases.lock().begin_collection()?;
         *self.shared.collection.lock() =
             Some(CollectionProgress { step: CollectionStep::Marking, done: 0, total: 0 });
@@ -632,22 +672,43 @@ impl Shared {
         Some(data)
     }
 
-    /// A block's entry and its unchecked bytes; no bytes when the disk keeps failing to return them.
-    fn read(&self, hash: &Hash) -> Result<Option<(Entry, Option<Bytes>)>> {
-        let mut last = Err(Error::io("a block kept moving while it was being read"));
+    /// A block's entry, and what the disk returns for it.
+    fn read(&self, hash: &Hash) -> Result<Option<(Entry, ReadOutcome)>> {
+        let mut last = Ok(None);
         for _ in 0..READ_ATTEMPTS {
             let Some(entry) = self.find(hash)? else { return Ok(None) };
-            let at = entry.record.at;
-            last = match self.segment(at.segment).map(|segment| segment.read(hash, at)) {
-                Ok(Ok(data)) => return Ok(Some((entry, Some(data)))),
-                Ok(Err(error)) if is_bad_medium(&error) => Ok(Some((entry, None))),
-                Ok(Err(error)) => Err(Error::from_io(format!("reading block file {}", at.segment), &error)),
-                // Unless compaction has just moved the block, somebody has deleted the file.
-                Err(_) if self.lacks_file(at.segment) => Ok(Some((entry, None))),
-                Err(error) => Err(error),
-            };
+            last = self.read_once(&entry.record).map(|outcome| Some((entry, outcome)));
+            if matches!(last, Ok(Some((_, ReadOutcome::Intact(_))))) {
+                break;
+            }
         }
         last
+    }
+
+    fn read_once(&self, &Record { ref hash, at, .. }: &Record) -> Result<ReadOutcome> {
+        let segment = match self.segment(at.segment) {
+            // Unless compaction has just moved the block, somebody has deleted the file.
+            Err(_) if self.lacks_file(at.segment) => return Ok(ReadOutcome::Unreadable),
+            segment => segment?,
+        };
+        match segment.read(hash, at) {
+            Ok(data) if hash::matches(hash, &data)? => Ok(ReadOutcome::Intact(data)),
+            Ok(data) => {
+                segment.evict(hash, at);
+                Ok(ReadOutcome::Damaged(data))
+            }
+            Err(error) if is_bad_medium(&error) => Ok(ReadOutcome::Unreadable),
+            Err(error) => Err(Error::from_io(format!("reading block file {}", at.segment), &error)),
+        }
+    }
+
+    /// Keeps a deleted block file from passing for a copy because it is still open.
+    fn close_if_deleted(&self, number: u32) -> Result<()> {
+        let open = self.open.lock().get(number);
+        if open.map_or(Ok(false), |segment| segment.is_gone(&self.folder))? {
+            self.open.lock().remove(number);
+        }
+        Ok(())
     }
 
     /// Whether a block file is missing, in a folder that is still there.
@@ -668,11 +729,10 @@ impl Shared {
     /// Verifies an indexed block. Returns a loss record if it is unreadable or fails its hash.
     fn loss_at(&self, entry: &Entry) -> Result<Option<LossRecord>> {
         let record = &entry.record;
-        let data = self.read(&record.hash)?.and_then(|(_, data)| data);
-        if data.is_some_and(|data| hash::matches(&record.hash, &data).unwrap_or(false)) {
+        if let Some((_, ReadOutcome::Intact(_))) = self.read(&record.hash)? {
             return Ok(None);
         }
-        Ok(Some(LossRecord::unreadable(record.at, self.is_leaf(entry)? || self.looks_like_leaf(record))))
+        Ok(Some(LossRecord::at(record.at, self.is_leaf(entry)? || self.looks_like_leaf(record))))
     }
 
     /// A segment, opened if need be.

@@ -18,6 +18,8 @@ pub(super) const DELETED: &[u8] = b"deleted/";
 pub(super) const UNREAD: u64 = u64::MAX;
 /// Set by any damage, until a collection has found all wanted content whole.
 pub(super) const AFTER_DAMAGE: &[u8] = b"after-damage";
+/// Set by damage that may have cost blocks which are not listed as lost, until the pins have been searched.
+pub(super) const SEARCH_DUE: &[u8] = b"search-due";
 /// The time and a description of the last damage to a whole file.
 const INCIDENT: &[u8] = b"incident";
 /// How long an incident keeps being reported.
@@ -36,13 +38,17 @@ pub(super) fn shape(length: u64, has_header: bool) -> u64 {
     length | u64::from(!has_header) << 63
 }
 
-pub(super) fn incident(what: &str) -> [MetaWrite; 2] {
+pub(super) fn flag(key: &[u8]) -> MetaWrite {
+    (key.to_vec(), Some(Vec::new()))
+}
+
+pub(super) fn incident(what: &str) -> [MetaWrite; 3] {
     let row = [&Timestamp::now().secs.to_le_bytes(), what.as_bytes()].concat();
-    [(INCIDENT.to_vec(), Some(row)), (AFTER_DAMAGE.to_vec(), Some(Vec::new()))]
+    [(INCIDENT.to_vec(), Some(row)), flag(AFTER_DAMAGE), flag(SEARCH_DUE)]
 }
 
 impl Shared {
-    fn note(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    pub(super) fn note(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let txn = self.tables.read()?;
         Ok(self.tables.meta.get(&txn, key).map_err(lmdb("reading the block index"))?.map(<[u8]>::to_vec))
     }

@@ -9,14 +9,15 @@ use std::ops::Deref;
 
 type Txn = RoTxn<'static, WithoutTls>;
 
-#[derive(Default)]
 struct IdleReaders {
+    /// `None` once it has been closed.
+    env: Option<Env<WithoutTls>>,
     /// Counts the changes of the index.
     generation: u64,
     txns: Vec<Txn>,
 }
 
-#[derive(Default)]
+/// Owns the environment, so that it can be closed while handles to the store still exist.
 pub(super) struct ReaderPool(Mutex<IdleReaders>);
 
 /// Returns its transaction to the pool when it is dropped.
@@ -27,12 +28,33 @@ pub(crate) struct Reader<'a> {
 }
 
 impl ReaderPool {
-    pub(super) fn take(&self, env: &Env<WithoutTls>) -> heed::Result<Reader<'_>> {
+    pub(super) fn of(env: Env<WithoutTls>) -> ReaderPool {
+        ReaderPool(Mutex::new(IdleReaders { env: Some(env), generation: 0, txns: Vec::new() }))
+    }
+
+    pub(super) fn env(&self) -> heed::Result<Env<WithoutTls>> {
+        self.0
+            .lock()
+            .env
+            .clone()
+            .ok_or_else(|| std::io::Error::other("the block store is being opened again: try again").into())
+    }
+
+    /// Closes the environment as soon as the running transactions have ended. Blocking.
+    pub(super) fn close(&self) {
+        let env = self.0.lock().env.take();
+        self.invalidate();
+        if let Some(env) = env {
+            env.prepare_for_closing().wait();
+        }
+    }
+
+    pub(super) fn take(&self) -> heed::Result<Reader<'_>> {
         let (generation, idle) = {
             let mut idle = self.0.lock();
             (idle.generation, idle.txns.pop())
         };
-        let txn = idle.map_or_else(|| env.clone().static_read_txn(), Ok)?;
+        let txn = idle.map_or_else(|| self.env()?.static_read_txn(), Ok)?;
         Ok(Reader { pool: self, generation, txn: Some(txn) })
     }
 

@@ -8,6 +8,7 @@ use super::index::prefetch;
 use super::progress::{OpeningProgress, OpeningStep};
 use super::recover::{check_format, VERSION};
 use super::rewrite::rewrite_if_needed;
+use super::second_opinion::confirmed;
 use super::{BlockStore, StoreConfig};
 use crate::embedded::pins::mode_of;
 use cid::Cid;
@@ -60,8 +61,7 @@ pub(super) fn open_index(
     config: &StoreConfig,
     is_suspect: bool,
 ) -> Result<(Tables, Option<String>)> {
-    let progress = &config.progress;
-    let size = folder.size_of(FILE).unwrap_or(0);
+    let size = folder.size_of(FILE)?.unwrap_or(0);
     if size == 0 {
         return Ok((Tables::open(folder, config.map_size)?, None));
     }
@@ -72,10 +72,36 @@ pub(super) fn open_index(
         prefetch(&file, size);
     }
     drop(file);
+    let is_thorough = size <= pages::VERIFIED || is_suspect;
+    let (pins, mut faults) =
+        confirmed(folder, config, |name| name == FILE, || examine(folder, config, is_thorough))?;
+    let Some(fault) = faults.pop() else {
+        if is_suspect {
+            let _ = write_running(folder, "");
+        }
+        return Ok((Tables::open(folder, config.map_size)?, None));
+    };
+    log::error!(
+        "the block index {} is damaged ({fault}): rebuilding it from the block files",
+        path.display()
+    );
+    folder.remove(FILE).and_then(|()| folder.sync()).context(format!("removing {}", path.display()))?;
+    let tables = Tables::open(folder, config.map_size)?;
+    tables.change("writing the pins", |tables, txn| {
+        pins.iter().try_for_each(|(key, value)| tables.pins.put(txn, key, value))
+    })?;
+    Ok((tables, Some(fault)))
+}
+
+type PinRows = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// Converts the file if need be, and returns its first fault, with the pins that can then be saved.
+fn examine(folder: &DirHandle, config: &StoreConfig, is_thorough: bool) -> Result<(PinRows, Vec<String>)> {
+    let progress = &config.progress;
     rewrite_if_needed(folder, config)?;
     let mut pins = Vec::new();
-    let fault = match PageFile::open_any(&path) {
-        Ok(pages) if size > pages::VERIFIED && !is_suspect && pages.is_native() => None,
+    let fault = match PageFile::open_any(&folder.shown(FILE)) {
+        Ok(pages) if !is_thorough && pages.is_native() => None,
         Ok(pages) => {
             let (mut check, mut format, mut rows) = (IndexCheck::default(), None, 0);
             let report = pages.walk(&[], &mut |table, key, value| {
@@ -98,22 +124,7 @@ pub(super) fn open_index(
         }
         Err(fault) => Some(fault),
     };
-    let Some(fault) = fault else {
-        if is_suspect {
-            let _ = write_running(folder, "");
-        }
-        return Ok((Tables::open(folder, config.map_size)?, None));
-    };
-    log::error!(
-        "the block index {} is damaged ({fault}): rebuilding it from the block files",
-        path.display()
-    );
-    folder.remove(FILE).and_then(|()| folder.sync()).context(format!("removing {}", path.display()))?;
-    let tables = Tables::open(folder, config.map_size)?;
-    tables.change("writing the pins", |tables, txn| {
-        pins.iter().try_for_each(|(key, value)| tables.pins.put(txn, key, value))
-    })?;
-    Ok((tables, Some(fault)))
+    Ok((pins, Vec::from_iter(fault)))
 }
 
 fn count_row(rows: &mut u64, progress: &OpeningProgress) {
@@ -124,7 +135,7 @@ fn count_row(rows: &mut u64, progress: &OpeningProgress) {
     }
 }
 
-fn intact_pins(pages: &PageFile, progress: &OpeningProgress) -> Vec<(Vec<u8>, Vec<u8>)> {
+fn intact_pins(pages: &PageFile, progress: &OpeningProgress) -> PinRows {
     let (mut pins, mut rows) = (Vec::new(), 0);
     pages.walk(&[], &mut |table, key, value| {
         count_row(&mut rows, progress);

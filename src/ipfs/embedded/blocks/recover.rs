@@ -14,7 +14,7 @@ use super::digest;
 use super::dir_handle::DirHandle;
 use super::env::{lmdb, Tables};
 use super::listing::Listing;
-use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
+use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED, SEARCH_DUE, UNREAD};
 use super::progress::OpeningStep;
 use super::readers::Reader;
 use super::segment::{name_of, Record, Segment, SegmentScan, FILE_HEADER};
@@ -69,7 +69,7 @@ impl Inventory {
         let total = files.len();
         for (done, number) in files.into_iter().enumerate() {
             shared.config.progress.advance(OpeningStep::CheckingFiles { done, total });
-            let length = folder.size_of(&name_of(number));
+            let length = folder.size_of(&name_of(number))?;
             let is_old = done + CHECKED_HEADERS < total && number < mark.0 && !damaged.contains_key(&number);
             let is_long_enough = |length: &u64| {
                 known.get(&number).is_some_and(|account| *length >= START + account.bytes.max(1))
@@ -79,8 +79,11 @@ impl Inventory {
                 found.lengths.insert(number, length);
                 continue;
             }
-            let segment =
-                if deleted.get(&number) == length.as_ref() { None } else { Segment::open(folder, number)? };
+            let segment = if deleted.get(&number).is_some_and(|then| length == Some(*then)) {
+                None
+            } else {
+                Segment::open(folder, number)?
+            };
             let Some(segment) = segment else {
                 log::info!("removing block file {number}, which has no blocks");
                 folder.remove(&name_of(number)).context("removing an empty block file")?;
@@ -161,15 +164,15 @@ impl TailSegment {
         if let Some(from) = found.unindexed_from(number).filter(|_| is_usable) {
             let segment = open_segment(&shared.folder, number)?;
             let mut records = Vec::new();
-            let scan = segment.scan(from, |record| {
+            let scan = segment.scan(from..u64::MAX, |record| {
                 shared.config.progress.advance(OpeningStep::ReadingFile { number, last: number });
                 records.push(record);
                 Ok(())
             })?;
-            if scan.is_readable {
+            if scan.is_readable() {
                 let length = segment.size()?;
                 if scan.skipped > 0 {
-                    found.notes.push((AFTER_DAMAGE.to_vec(), Some(Vec::new())));
+                    found.notes.push(notes::flag(AFTER_DAMAGE));
                     log::error!(
                         "block file {number}: skipped {} damaged bytes between intact blocks",
                         scan.skipped
@@ -193,7 +196,10 @@ impl TailSegment {
                 if scan.end > from {
                     // These records may exist only in the page cache: if an earlier process's flush failed,
                     // the kernel does not retry those pages.
-                    let again = segment.rewrite(from, scan.end).and_then(|()| segment.sync());
+                    let again = records
+                        .iter()
+                        .try_for_each(|record| segment.rewrite(record))
+                        .and_then(|()| segment.sync());
                     again.context(format!("writing the end of block file {number} again"))?;
                 }
                 found.lengths.insert(number, scan.end);
@@ -238,7 +244,18 @@ impl BlockWriter {
         for (number, length) in found.lengths.range(..newest) {
             let Some(from) = found.unindexed_from(*number) else { continue };
             writer.hold_mark(Some(found.mark.max((*number, from))));
-            let SegmentScan { end, is_readable, .. } = writer.read_through(*number, from, newest)?;
+            let scan = writer.read_through(*number, from, newest)?;
+            let (end, is_readable) = (scan.end, scan.is_readable());
+            if !is_readable {
+                // Before the mark passes the file, or a crash would leave the unread part looking like garbage.
+                writer.write_notes(&[
+                    notes::length(DAMAGED, *number, Some(UNREAD)),
+                    notes::flag(AFTER_DAMAGE),
+                    notes::flag(SEARCH_DUE),
+                ])?;
+                shared.losses.request_search();
+                shared.unread.lock().extend(scan.unread.into_iter().map(|range| (*number, range)));
+            }
             if found.suspect.contains(number) || !is_readable || end < *length {
                 let shape = notes::shape(*length, open_segment(&shared.folder, *number)?.has_header());
                 examined.push(notes::length(
@@ -277,7 +294,7 @@ impl BlockWriter {
         if from == START {
             self.account(number)?.hollow = segment.size()?.saturating_sub(allocated);
         }
-        let scan = segment.scan(from, |record| {
+        let scan = segment.scan(from..u64::MAX, |record| {
             self.shared.config.progress.advance(OpeningStep::ReadingFile { number, last });
             self.index_found(&record)
         })?;
@@ -295,7 +312,7 @@ impl BlockWriter {
     }
 
     /// Reads the blocks that the index has in these files, and lists those that fail their hash.
-    fn list_losses(&mut self, segments: &BTreeSet<u32>) -> Result<()> {
+    pub(super) fn list_losses(&mut self, segments: &BTreeSet<u32>) -> Result<()> {
         let account_of =
             |number: &u32| Ok((*number, self.shared.account_in(&self.shared.tables.read()?, *number)?));
         let accounts = segments.iter().map(account_of).collect::<Result<Vec<_>>>()?;

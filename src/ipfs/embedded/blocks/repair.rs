@@ -4,12 +4,16 @@
 
 use super::accounts::SegmentUsage;
 use super::digest::{DigestedTable, SummedTxn};
-use super::index::{FileFaults, Table};
+use super::dir_handle::DirHandle;
+use super::env::Tables;
+use super::index::rows::IndexRows;
+use super::index::{is_index_file, FileFaults, Index, Table};
 use super::listing::Listing;
 use super::notes::{self, DAMAGED, UNREAD};
 use super::progress::OpeningStep;
 use super::recover::{mark_in, stated_sum};
-use super::Shared;
+use super::second_opinion::confirmed;
+use super::{Shared, StoreConfig};
 use pinfold_base::error::Result;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,20 +21,31 @@ use std::sync::Arc;
 /// Files up to this total size are verified at every opening, which takes a hard disk under a second.
 const ALWAYS_VERIFIED: u64 = 4 << 20;
 
-/// `faults` are those that opening the index has found.
-pub(super) fn repair_index_files(
-    shared: &Arc<Shared>,
-    mut faults: FileFaults,
+/// Opens the index, and verifies its files if that is cheap or there is a reason.
+pub(super) fn open_index_files(
+    folder: &Arc<DirHandle>,
+    tables: &Tables,
+    config: &StoreConfig,
     is_suspect: bool,
-) -> Result<()> {
+) -> Result<(Index, FileFaults)> {
+    let check = || {
+        let (index, mut faults) = Index::open(folder.clone(), IndexRows::read(tables)?)?;
+        // Cleaning would delete a map that could not be opened.
+        let lacks_file = !faults.maps.is_empty() || !index.clean_folder()?.is_empty();
+        if is_suspect || lacks_file || index.size() <= ALWAYS_VERIFIED {
+            let found = index.verify_files(&|| config.progress.advance(OpeningStep::CheckingIndexFiles))?;
+            faults.tables = found.tables;
+            faults.maps.extend(found.maps);
+        }
+        let messages = faults.errors().map(ToString::to_string).collect();
+        Ok(((index, faults), messages))
+    };
+    confirmed(folder, config, is_index_file, check).map(|(opened, _)| opened)
+}
+
+pub(super) fn repair_index_files(shared: &Arc<Shared>, faults: FileFaults) -> Result<()> {
     let index = &shared.index;
     let progress = || shared.config.progress.advance(OpeningStep::CheckingIndexFiles);
-    let lacks_table = !index.clean_folder()?.is_empty();
-    if is_suspect || lacks_table || !faults.maps.is_empty() || index.size() <= ALWAYS_VERIFIED {
-        let found = index.verify_files(&progress)?;
-        faults.tables = found.tables;
-        faults.maps.extend(found.maps);
-    }
     if faults.errors().next().is_none() {
         return Ok(());
     }

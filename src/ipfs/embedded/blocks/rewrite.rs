@@ -2,7 +2,7 @@
 //! the rows that have been migrated, since an LMDB file never shrinks. The copy replaces the file when it is
 //! complete.
 
-use super::digest::DigestedTable;
+use super::digest::{DigestedTable, IndexCheck};
 use super::dir_handle::DirHandle;
 use super::env::{Table, Tables, FILE};
 use super::free_space::COPIES_LEAVE;
@@ -31,7 +31,7 @@ pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) -> Res
     if pages.is_native() && !(is_migrated && report.rows.get(legacy).is_some_and(|rows| *rows > 0)) {
         return Ok(());
     }
-    let needed = if is_migrated { 0 } else { folder.size_of(FILE).unwrap_or(0) };
+    let needed = if is_migrated { 0 } else { folder.size_of(FILE)?.unwrap_or(0) };
     if folder.free().is_some_and(|free| free < needed + config.reserve / COPIES_LEAVE) {
         log::warn!("the disk has no room to rewrite {}", pages.path().display());
         return Ok(());
@@ -70,8 +70,10 @@ fn copy_rows(
         })
     };
     let (mut batch, mut rows, mut result) = (Vec::new(), 0, Ok(()));
+    let mut check = IndexCheck::default();
     let report = from.walk_only(&[], is_wanted, &mut |name, key, value| {
         rows += 1;
+        check.row(name, key, value);
         config.progress.advance(OpeningStep::CopyingIndex { rows });
         match to.named(name) {
             _ if result.is_err() => {}
@@ -83,5 +85,7 @@ fn copy_rows(
         }
     });
     result?;
-    report.faults.into_iter().next().map_or_else(|| write(batch), |fault| Err(Error::corrupt(fault)))
+    // The copy replaces the original, so it must not keep a misread row.
+    report.faults.into_iter().next().map_or_else(|| check.verdict(), |fault| Err(Error::corrupt(fault)))?;
+    write(batch)
 }

@@ -6,10 +6,10 @@ use super::listing::Listing;
 use super::segment::take_bytes;
 use super::{BlockStore, Entry};
 use crate::embedded::Pace;
-use crate::unixfs::hash::{self, RAW};
+use crate::unixfs::hash::RAW;
 use cid::Cid;
 use futures::TryStreamExt as _;
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use std::time::Instant;
 
@@ -31,11 +31,23 @@ impl BlockStore {
         while let Some(mut entries) = batches.try_next().await? {
             while !entries.is_empty() {
                 let (store, step, began) = (self.clone(), take_bytes(&mut entries, STEP), Instant::now());
-                runtime::unblock(move || store.scrub_entries(number, &step)).await?;
+                let damaged = runtime::unblock(move || store.scrub_entries(number, &step)).await?;
+                self.check_listed(&damaged).await?;
                 pace.rest_after(began).await;
             }
         }
         Ok(Some((number, account.blocks)))
+    }
+
+    /// Fails unless these blocks have left the index, since the scrub would otherwise report no damage.
+    async fn check_listed(&self, damaged: &[Entry]) -> Result<()> {
+        if !damaged.is_empty() {
+            self.commit().await?;
+        }
+        if damaged.iter().any(|entry| self.shared.index.is_current(entry)) {
+            return Err(Error::io("a damaged block cannot be listed as lost: check the disk"));
+        }
+        Ok(())
     }
 
     /// Finds the next file and evicts it from the page cache, so that the disk itself is checked.
@@ -44,29 +56,31 @@ impl BlockStore {
         let next = self.shared.tables.segments.get_greater_than(&txn, &previous.to_be_bytes());
         let Some((key, row)) = next.map_err(lmdb("reading the segments"))? else { return Ok(None) };
         let number = segment_of(key)?;
+        self.shared.close_if_deleted(number)?;
         if let Ok(segment) = self.shared.segment(number) {
             segment.evict_before(segment.size()?);
         }
         Ok(Some((number, SegmentUsage::from_bytes(row)?)))
     }
 
-    fn scrub_entries(&self, number: u32, entries: &[Entry]) -> Result<()> {
+    /// Returns the damaged ones.
+    fn scrub_entries(&self, number: u32, entries: &[Entry]) -> Result<Vec<Entry>> {
+        let mut damaged = Vec::new();
         let segment = self.shared.segment(number).ok();
         for entry @ Entry { record, .. } in entries {
-            let data = segment.as_ref().and_then(|segment| segment.read(&record.hash, record.at).ok());
-            match data.filter(|data| hash::matches(&record.hash, data).unwrap_or(false)) {
+            match segment.as_ref().and_then(|segment| segment.read_verified(&record.hash, record.at).ok()?) {
                 Some(_) if self.shared.is_leaf(entry)? => {}
                 Some(data) => self.shared.note_content(entry, &data),
                 // It may only have been moved or collected. If not, this lists it as lost.
                 None => match self.verify(&Cid::new_v1(RAW, record.hash)) {
                     Err(error) if error.kind() != Kind::Corrupt => return Err(error),
-                    _ => {}
+                    verified => damaged.extend(verified.is_err().then_some(*entry)),
                 },
             }
         }
         if let Some((segment, last)) = segment.zip(entries.last()) {
             segment.evict_before(last.record.span().end);
         }
-        Ok(())
+        Ok(damaged)
     }
 }

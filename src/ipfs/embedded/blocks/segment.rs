@@ -149,13 +149,19 @@ pub(super) struct SegmentScan {
     pub(super) end: u64,
     /// Bytes before `end` that belong to no intact record.
     pub(super) skipped: u64,
-    /// False if part of the file could not be read.
-    pub(super) is_readable: bool,
+    /// The stretches between intact records in which a read has failed.
+    pub(super) unread: Vec<Range<u64>>,
+    /// Whether a read has failed since `end`.
+    has_failed: bool,
 }
 
 impl SegmentScan {
     fn starting_at(offset: u64) -> SegmentScan {
-        SegmentScan { end: offset, skipped: 0, is_readable: true }
+        SegmentScan { end: offset, skipped: 0, unread: Vec::new(), has_failed: false }
+    }
+
+    pub(super) fn is_readable(&self) -> bool {
+        self.unread.is_empty()
     }
 }
 
@@ -233,12 +239,11 @@ impl Segment {
     }
 
     /// Appends records at `offset` and returns their locations. They are not durable until [`Segment::sync`].
-    /// Sums are written only if the data is `checked`, that is, known to be intact.
+    /// The data must be known to be intact.
     pub(super) fn append(
         &self,
         mut offset: u64,
         blocks: &[(Hash, Bytes)],
-        checked: bool,
     ) -> std::io::Result<Vec<BlockLocation>> {
         let mark =
             self.mark.ok_or_else(|| std::io::Error::other("the header of the block file is damaged"))?;
@@ -257,7 +262,7 @@ impl Segment {
             gathered.extend_from_slice(&mark);
             gathered.extend_from_slice(&(data.len() as u32).to_le_bytes());
             gathered.push(hash_len(hash) as u8);
-            gathered.extend_from_slice(&if checked { sum_of(data) } else { [0; 3] });
+            gathered.extend_from_slice(&sum_of(data));
             gathered.extend_from_slice(&hash.to_bytes());
             if data.len() > WRITE_BUFFER / 4 {
                 self.file.write_all_at(&gathered, start)?;
@@ -304,17 +309,20 @@ impl Segment {
         self.file.sync_data()
     }
 
-    /// Reads a range and writes it back. After a failed flush, the page cache holds bytes that are not on the
+    /// Reads a record and writes it back. After a failed flush, the page cache holds bytes that are not on the
     /// disk, and no later flush would write them.
-    pub(super) fn rewrite(&self, mut from: u64, to: u64) -> std::io::Result<()> {
-        let mut buffer = vec![0; WRITE_BUFFER];
-        while from < to {
-            let n = (to - from).min(WRITE_BUFFER as u64) as usize;
-            self.file.read_exact_at(&mut buffer[..n], from)?;
-            self.file.write_all_at(&buffer[..n], from)?;
-            from += n as u64;
-        }
-        Ok(())
+    pub(super) fn rewrite(&self, Record { hash, at, .. }: &Record) -> std::io::Result<()> {
+        let data = self
+            .read_summed(hash, *at)?
+            .map_or_else(|| self.read_verified(hash, *at), |data| Ok(Some(data)))?;
+        let data = data.ok_or_else(|| std::io::Error::other("the disk has returned wrong bytes"))?;
+        self.append(at.offset.into(), &[(*hash, data)]).map(drop)
+    }
+
+    /// Whether the file has been deleted, moved away or replaced since it was opened.
+    pub(super) fn is_gone(&self, folder: &DirHandle) -> Result<bool> {
+        Ok(folder.size_of(&name_of(self.number))?.is_none()
+            || self.file.metadata().context(format_args!("block file {}", self.number))?.nlink() == 0)
     }
 
     pub(super) fn truncate(&self, len: u64) -> std::io::Result<()> {
@@ -327,6 +335,11 @@ impl Segment {
         let start = u64::from(at.offset) + (RECORD_HEADER + hash_len(hash)) as u64;
         self.file.read_exact_at(&mut data, start)?;
         Ok(data.into())
+    }
+
+    /// The data at a location, if it matches its hash.
+    pub(super) fn read_verified(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<Option<Bytes>> {
+        Ok(Some(self.read(hash, at)?).filter(|data| hash::matches(hash, data).unwrap_or(false)))
     }
 
     /// Fills `head` with the first bytes of the data at a location.
@@ -431,24 +444,40 @@ impl Segment {
         Ok(is_whole.then(|| Record::of(hash, at, &data)))
     }
 
-    /// Calls `found` for every record from `offset` on that matches its hash. Skips damage.
+    /// Calls `found` for every record in a range that matches its hash. What lies between them is read from the
+    /// disk a second time before it is skipped as damage.
     pub(super) fn scan(
         &self,
-        mut offset: u64,
+        range: Range<u64>,
         mut found: impl FnMut(Record) -> Result<()>,
     ) -> Result<SegmentScan> {
-        let (size, mut scan) = (self.size()?, SegmentScan::starting_at(offset));
-        while offset < size {
-            let record = self.intact_record_at(offset, size);
-            if let Some(record) = self.unless_bad(record, &mut scan)?.flatten() {
-                scan.skipped += offset - scan.end;
-                found(record)?;
-                (offset, scan.end) = (record.span().end, record.span().end);
+        let (end, mut scan) = (self.size()?.min(range.end), SegmentScan::starting_at(range.start));
+        let mut read_twice_until = 0;
+        loop {
+            let record = self.next_intact_record(end, &mut scan)?;
+            let gap = scan.end..record.map_or(end, |record| record.span().start);
+            let has_failed = std::mem::take(&mut scan.has_failed);
+            if !gap.is_empty() && gap.end > read_twice_until {
+                read_twice_until = gap.end;
+                self.evict_range(gap.start / PAGE * PAGE..gap.end.next_multiple_of(PAGE));
                 continue;
             }
-            offset = self.next_record(offset + 8, size, &mut scan)?;
+            scan.unread.extend(has_failed.then(|| gap.clone()));
+            let Some(record) = record else { return Ok(scan) };
+            (scan.skipped, scan.end) = (scan.skipped + gap.end - gap.start, record.span().end);
+            found(record)?;
         }
-        Ok(scan)
+    }
+
+    fn next_intact_record(&self, end: u64, scan: &mut SegmentScan) -> Result<Option<Record>> {
+        let mut offset = scan.end;
+        while offset < end {
+            if let Some(record) = self.unless_bad(self.intact_record_at(offset, end), scan)?.flatten() {
+                return Ok(Some(record));
+            }
+            offset = self.next_record(offset + 8, end, scan)?;
+        }
+        Ok(None)
     }
 
     /// The unverified hashes of up to `limit` records from `offset` on, which is advanced past them.
@@ -500,7 +529,7 @@ impl Segment {
     fn unless_bad<T>(&self, read: std::io::Result<T>, scan: &mut SegmentScan) -> Result<Option<T>> {
         match read {
             Err(error) if is_bad_medium(&error) => {
-                scan.is_readable = false;
+                scan.has_failed = true;
                 Ok(None)
             }
             read => read.map(Some).context(format!("checking block file {}", self.number)),

@@ -114,9 +114,11 @@ impl StoreSurvey {
             self.index.verdict().err().map(|fault| format!("the block index is damaged: {fault}")),
         );
         let (number, covered) = self.mark;
-        let size = DirHandle::open(&self.folder).ok().and_then(|folder| folder.size_of(&name_of(number)));
-        if let Some(size) = size.filter(|size| *size < covered) {
-            wrong.push(format!("block file {number} ends at byte {size}, but the index expects {covered}"));
+        match DirHandle::open(&self.folder).and_then(|folder| folder.size_of(&name_of(number))) {
+            Ok(Some(size)) if size < covered => wrong
+                .push(format!("block file {number} ends at byte {size}, but the index expects {covered}")),
+            Ok(_) => {}
+            Err(error) => wrong.push(error.to_string()),
         }
         for (number, (account, bytes, blocks)) in &self.segments {
             match account {
@@ -146,7 +148,7 @@ impl StoreSurvey {
         if self.open.as_ref().is_none_or(|open| open.number != at.segment) {
             self.open = None;
             let folder = DirHandle::open(&self.folder)?;
-            if folder.size_of(&name_of(at.segment)).is_none() {
+            if folder.size_of(&name_of(at.segment))?.is_none() {
                 return Err(Error::corrupt(format!(
                     "block {} should be in block file {}, which does not exist",
                     name(),

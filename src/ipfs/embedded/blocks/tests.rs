@@ -60,7 +60,7 @@ fn memory_folder() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 
-fn files_with(folder: &Path, extension: &str) -> Vec<PathBuf> {
+pub(crate) fn files_with(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|e| e.unwrap().path()).collect();
     files.retain(|p| p.extension().is_some_and(|e| e == extension));
     files.sort();
@@ -322,7 +322,11 @@ fn the_reserve_of_the_file_system_is_kept() {
         let error = put(&store, &[block(1, 10)]).unwrap_err();
         assert_eq!(error.kind(), Kind::Full);
         assert!(error.message().contains("reserve"), "{error}");
-        assert_eq!(store.storage_max(), storage_max.unwrap_or(store.usage().bytes), "no promise beyond it");
+        assert_eq!(
+            store.storage_max().unwrap(),
+            storage_max.unwrap_or(store.usage().bytes),
+            "no promise beyond it"
+        );
     }
 }
 
@@ -333,7 +337,7 @@ fn without_a_limit_there_is_what_the_disk_has() {
     put(&store, &[block(1, 10)]).unwrap();
     let stat = rustix::fs::statvfs(folder.path()).unwrap();
     // Other programs write at the same time.
-    let (room, free) = (store.storage_max() - store.usage().bytes, stat.f_bavail * stat.f_frsize);
+    let (room, free) = (store.storage_max().unwrap() - store.usage().bytes, stat.f_bavail * stat.f_frsize);
     assert!(room.abs_diff(free) <= free / 4, "{room} of {free}");
 }
 

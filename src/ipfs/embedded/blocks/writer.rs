@@ -16,7 +16,7 @@ use super::index::IndexUpdate;
 use super::lost::{self, LossRecord};
 use super::notes::{MetaWrite, AFTER_DAMAGE};
 use super::pin_rows::Barrier;
-use super::segment::{record_len, BlockLocation, Record, Segment, FILE_HEADER};
+use super::segment::{name_of, record_len, BlockLocation, Record, Segment, FILE_HEADER};
 use super::{Durability, Entry, Hash, LeaseId, Shared};
 use bytes::Bytes;
 use pinfold_base::error::{Context, Error, Kind, Result};
@@ -71,6 +71,12 @@ pub(super) enum WriterOp {
     Forget { record: Record, loss: LossRecord },
     /// List blocks as lost, unless they are stored.
     Missing { hashes: Vec<Hash>, reply: Reply<()> },
+    /// Store lost blocks that have been read after all, even beyond the limits for new ones.
+    Restore { blocks: Vec<(Hash, Bytes)>, reply: Reply<()> },
+    /// Index records that recovery could not read, unless their blocks are stored.
+    Found { records: Vec<Record>, reply: Reply<()> },
+    /// Note that the pins have been searched for missing blocks.
+    Searched { reply: Reply<()> },
     /// Clear the list of lost blocks, unless it has grown since `generation`.
     Dismiss { generation: u64, reply: Reply<()> },
     /// Note that all wanted content is whole, unless blocks are lost.
@@ -78,7 +84,7 @@ pub(super) enum WriterOp {
     /// Start a new segment if the current one is worth compacting. Replies with the active segment's number.
     Roll { policy: CopyPolicy, reply: Reply<u32> },
     /// Copy blocks to the end of the log, unless they have been moved or removed since they were read.
-    Move { blocks: Vec<(Entry, Bytes)>, are_checked: bool, reply: Reply<()> },
+    Move { blocks: Vec<(Entry, Bytes)>, reply: Reply<()> },
     /// Punch holes over `gaps`. `dead` is the segment's total of gap bytes so far, including these. Replies
     /// with the bytes freed.
     Hollow { segment: u32, gaps: Vec<Range<u64>>, dead: u64, reply: Reply<u64> },
@@ -185,7 +191,7 @@ impl BlockWriter {
                 match op {
                     WriterOp::Put { blocks, durability, lease, reply } => {
                         bytes += blocks.iter().map(|(_, data)| data.len()).sum::<usize>();
-                        match self.append(&blocks, lease) {
+                        match self.append(&blocks, lease, WritePurpose::Blocks) {
                             Ok(()) if durability == Durability::Written => drop(reply.send(Ok(()))),
                             Ok(()) => group.push((durability, reply)),
                             Err(error) => drop(reply.send(Err(error))),
@@ -247,11 +253,14 @@ impl BlockWriter {
                     log::error!("removing a damaged block from the index: {error}");
                 }
             }
+            WriterOp::Restore { blocks, reply } => {
+                drop(reply.send(self.append(&blocks, 0, WritePurpose::Copies)))
+            }
+            WriterOp::Found { records, reply } => drop(reply.send(self.index_unread(&records))),
+            WriterOp::Searched { reply } => drop(reply.send(self.note_searched())),
             WriterOp::Recovered { reply } => drop(reply.send(self.note_recovered())),
             WriterOp::Roll { policy, reply } => drop(reply.send(self.roll_if_worth(policy))),
-            WriterOp::Move { blocks, are_checked, reply } => {
-                drop(reply.send(self.relocate(blocks, are_checked)))
-            }
+            WriterOp::Move { blocks, reply } => drop(reply.send(self.relocate(blocks))),
             WriterOp::Hollow { segment, gaps, dead, reply } => {
                 drop(reply.send(self.punch_holes(segment, &gaps, dead)))
             }
@@ -310,8 +319,11 @@ impl BlockWriter {
     }
 
     /// Appends the blocks that are not stored yet, either all or none.
-    fn append(&mut self, blocks: &[(Hash, Bytes)], lease: LeaseId) -> Result<()> {
+    fn append(&mut self, blocks: &[(Hash, Bytes)], lease: LeaseId, purpose: WritePurpose) -> Result<()> {
         self.usable()?;
+        if !blocks.is_empty() && self.flushed == self.end {
+            self.replace_deleted_segment()?;
+        }
         let mut fresh: Vec<(Hash, Bytes)> = Vec::with_capacity(blocks.len());
         let mut seen = HashSet::new();
         {
@@ -330,15 +342,17 @@ impl BlockWriter {
         }
         let needed: u64 = fresh.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
         let index = (self.pending_entries() + fresh.len()) as u64 * INDEX_ENTRY;
-        self.shared.check_storage_max(needed + index)?;
-        self.shared.check_room(needed, WritePurpose::Blocks)?;
+        if purpose == WritePurpose::Blocks {
+            self.shared.check_storage_max(needed + index)?;
+        }
+        self.shared.check_room(needed, purpose)?;
         self.shared.check_database_room()?;
         if self.shared.index.recent_count() >= MAX_PENDING {
             // Writing the index has been failing for a while. Refuse the put unless it succeeds now.
             self.commit_with(self.shared.index.prepare_table()?)?;
         }
         let before = (self.segment.number, self.end);
-        match self.append_all(&fresh, true) {
+        match self.append_all(&fresh) {
             Ok(locations) => {
                 for ((hash, data), at) in fresh.into_iter().zip(locations) {
                     self.enter(&Record::of(hash, at, &data), None)?;
@@ -360,7 +374,7 @@ impl BlockWriter {
         }
     }
 
-    fn append_all(&mut self, blocks: &[(Hash, Bytes)], checked: bool) -> Result<Vec<BlockLocation>> {
+    fn append_all(&mut self, blocks: &[(Hash, Bytes)]) -> Result<Vec<BlockLocation>> {
         let mut locations = Vec::with_capacity(blocks.len());
         let mut rest = blocks;
         while !rest.is_empty() {
@@ -378,7 +392,7 @@ impl BlockWriter {
                 n = 1;
             }
             let (now, later) = rest.split_at(n);
-            let written = self.segment.append(self.end, now, checked);
+            let written = self.segment.append(self.end, now);
             locations.extend(written.context(format!("writing to {}", self.shared.config.folder.display()))?);
             let length: u64 = now.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
             let stretch = |at: u64| at - at % WRITE_AHEAD;
@@ -425,6 +439,12 @@ impl BlockWriter {
             if let Err(error) = self.segment.sync() {
                 // Linux may have dropped the pages: only reading everything again can tell what is there.
                 return Err(self.fail(Error::from_io("flushing blocks to disk", &error)));
+            }
+            if self.segment.is_gone(&self.shared.folder)? {
+                let name = name_of(self.segment.number);
+                return Err(self.fail(Error::io(format!(
+                    "the block file {name} was deleted while it was being written"
+                ))));
             }
             self.flushed = self.end;
             self.shared.pins.flushes.fetch_add(1, Ordering::SeqCst);

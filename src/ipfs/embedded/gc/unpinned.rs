@@ -12,7 +12,7 @@ use crate::unixfs::hash::RAW;
 use crate::{FilePage, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use cid::Cid;
 use futures::StreamExt as _;
-use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl Marker<'_> {
         if !self.is_after_damage {
             live.attempt();
             let is_whole;
-            (live, is_whole) = reach_present(store, live, [root.cid]).await?;
+            (live, is_whole) = reach_present(store, live, root.cid, Vec::new()).await?;
             // This very walk may have found the damage.
             self.is_after_damage = !is_whole && has_seen_damage(store).await?;
             let stays = is_whole || self.partial == PartialContent::Keep && !self.is_after_damage;
@@ -121,7 +121,7 @@ impl Marker<'_> {
         loop {
             let wanted = self.wanted.clone();
             let FilePage { files, next } = runtime::unblock(move || wanted.files(&root.cid, page)).await?;
-            (live, _) = reach_present(&self.node.store, live, files.into_iter().chain([root.cid])).await?;
+            (live, _) = reach_present(&self.node.store, live, root.cid, files).await?;
             page = next;
             if page.is_none() {
                 return Ok(live);
@@ -148,8 +148,8 @@ impl Marker<'_> {
     }
 }
 
-/// Whether the first block of a root, or of one of its files, is here and about to be collected. Reads only
-/// the index.
+/// Whether the first block of a root, or of one of its files, is here and about to be collected, or has been
+/// lost here. Reads only the index.
 fn has_unmarked_block(
     store: &BlockStore,
     wanted: &dyn WantedContent,
@@ -160,7 +160,7 @@ fn has_unmarked_block(
     loop {
         let FilePage { files, next } = wanted.files(&root, page)?;
         for cid in [root].iter().chain(&files) {
-            if live.is_here_unvisited(store, cid)? {
+            if live.is_here_unvisited(store, cid)? || store.losses().count() > 0 && store.is_lost(cid)? {
                 return Ok(true);
             }
         }
@@ -190,10 +190,7 @@ async fn reach_remains(
             Err(error) if !matches!(error.kind(), Kind::Io | Kind::Unavailable) => continue,
             Err(error) => return Err(error),
         };
-        let reader = store.clone();
-        let (is_lost, may_hide) =
-            runtime::unblock(move || Ok::<_, Error>((reader.is_lost(&cid)?, reader.may_hide_blocks(&cid)?)))
-                .await?;
+        let (is_lost, may_hide) = judge_missing(store, cid).await?;
         // A root that was never here is no sign of damage.
         is_damaged |= is_lost || was_whole || cid != root;
         if may_hide && (is_lost || was_whole) {
@@ -202,20 +199,35 @@ async fn reach_remains(
     }
 }
 
-/// Marks the stored blocks below `roots`. Returns whether their DAGs are complete.
+/// Whether a block that a walk has missed was here, and whether it may link to others.
+async fn judge_missing(store: &BlockStore, cid: Cid) -> Result<(bool, bool)> {
+    let reader = store.clone();
+    runtime::unblock(move || {
+        // The writer may be moving it from the index to the list just now, or back.
+        let was_here = reader.find(&cid)?.is_some() || reader.is_lost(&cid)? || reader.find(&cid)?.is_some();
+        Ok((was_here, reader.may_hide_blocks(&cid)?))
+    })
+    .await
+}
+
+/// Marks the stored blocks below a root and its files. Returns whether their DAGs are complete.
 async fn reach_present(
     store: &BlockStore,
     mut live: DagWalk,
-    roots: impl IntoIterator<Item = Cid>,
+    root: Cid,
+    files: Vec<Cid>,
 ) -> Result<(DagWalk, bool)> {
     let mut is_whole = true;
-    roots.into_iter().for_each(|root| live.begin(root));
+    files.into_iter().chain([root]).for_each(|cid| live.begin(cid));
     loop {
         let (walk, missing) = follow(store, live).await;
         live = walk;
         match missing {
             Ok(None) => return Ok((live, is_whole)),
             Err(error) if matches!(error.kind(), Kind::Io | Kind::Unavailable) => return Err(error),
+            Ok(Some(cid)) if judge_missing(store, cid).await? == (true, true) => {
+                live.arrived(&cid, &repaired(store, cid, root, "collected").await?)?
+            }
             // A block is missing, or the DAG is one that could never have been pinned.
             _ => is_whole = false,
         }

@@ -14,6 +14,11 @@ const SIZE_RATIO: u64 = 8;
 /// Hints that are sorted in memory when the maps are rebuilt.
 const REBUILD_HINTS: usize = 1 << 20;
 
+pub fn is_index_file(name: &str) -> bool {
+    let number = name.strip_suffix(table::EXTENSION).or(name.strip_suffix(map::EXTENSION));
+    number.is_some_and(|number| number.parse::<PageNumber>().is_ok())
+}
+
 /// Both lists are in the order of their pages.
 #[derive(Clone, Default)]
 pub struct FileSet {
@@ -100,12 +105,8 @@ impl FileSet {
 
     /// Deletes the index files that are not in this set. Returns its tables whose files are missing.
     pub fn delete_others(&self, folder: &IndexFolder) -> Result<Vec<Table>> {
-        let is_index_file = |name: &String| {
-            let number = name.strip_suffix(table::EXTENSION).or(name.strip_suffix(map::EXTENSION));
-            number.is_some_and(|number| number.parse::<PageNumber>().is_ok())
-        };
         let names = folder.dir.names().context(format!("listing {}", folder.dir.path().display()))?;
-        let mut others = HashSet::<String>::from_iter(names.into_iter().filter(is_index_file));
+        let mut others = HashSet::<String>::from_iter(names.into_iter().filter(|name| is_index_file(name)));
         self.maps.iter().for_each(|map| _ = others.remove(&map.name()));
         let missing = self.tables.iter().filter(|table| !others.remove(&table.name())).copied().collect();
         for name in others {

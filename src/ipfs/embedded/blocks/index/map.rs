@@ -73,7 +73,7 @@ impl Map {
     pub fn open(folder: &IndexFolder, last_table: PageNumber, count: u64) -> Result<Map> {
         let mut map = Map::new(folder.open(name_of(last_table), count)?, last_table, count);
         let start = map.groups().end;
-        if folder.dir.size_of(&map.name()) != Some(map.size()) {
+        if folder.dir.size_of(&map.name())? != Some(map.size()) {
             return Err(Error::corrupt(format!("the index file {} has the wrong length", map.name())));
         }
         let keys = map.file.read_piece(start, (map.size() - start) as usize)?;

@@ -22,6 +22,7 @@ mod update;
 
 pub use entry::{BlockId, Entry};
 pub use file::prefetch;
+pub use file_set::is_index_file;
 pub use table::{PageNumber, Table};
 pub use update::IndexUpdate;
 

@@ -77,10 +77,7 @@ fn a_damaged_block_file_costs_only_the_blocks_that_are_gone_and_is_read_when_it_
             std::fs::write(&path, good).unwrap();
             let store = BlockStore::open(config(folder.path())).unwrap();
             // Restore the lost blocks as the node would.
-            for hash in store.lost(100).unwrap() {
-                put(&store, &[(Cid::new_v1(RAW, hash), store.read_again(&hash).expect(&case))]).unwrap();
-            }
-            block_on(store.commit()).unwrap();
+            assert_eq!(block_on(store.reread(&drop)), Ok(true), "{case}");
             store.verify_index().unwrap();
             assert_eq!((unreadable(&store), store.losses().count()), (Vec::new(), 0), "{case}");
             assert_eq!((store.usage().blocks, store.size(&block(100, 50).0)), (71, Ok(Some(50))), "{case}");
@@ -324,4 +321,48 @@ fn a_block_file_that_could_not_be_read_through_is_neither_emptied_nor_deleted() 
     remove(&store, &blocks()).unwrap();
     block_on(store.punch_holes(1)).and(block_on(store.compact())).unwrap();
     assert!(content() == before);
+}
+
+#[test]
+fn a_deleted_block_file_that_is_still_open_neither_counts_as_a_copy_nor_takes_new_blocks() {
+    type Discovery = fn(&BlockStore, &Cid);
+    let discoveries: [Discovery; 4] = [
+        |store, _| _ = block_on(store.scrub_file(0, crate::embedded::Pace::Full)).unwrap(),
+        |store, cid| _ = store.verify(cid).unwrap_err(),
+        |store, cid| store.discard_if_damaged(cid).unwrap(),
+        |store, _| put(store, &[block(2, 50)]).unwrap(),
+    ];
+    for discover in discoveries {
+        let folder = memory_folder();
+        let store = BlockStore::open(config(folder.path())).unwrap();
+        put(&store, &[block(1, 50)]).unwrap();
+        std::fs::remove_file(last_segment(folder.path())).unwrap();
+        discover(&store, &block(1, 50).0);
+        block_on(store.commit()).unwrap();
+        assert_eq!(store.losses().count(), 1);
+        put(&store, &[block(2, 50)]).unwrap();
+        drop(store);
+        assert_eq!(
+            BlockStore::open(config(folder.path())).unwrap().get(&block(2, 50).0),
+            Ok(Some(block(2, 50).1))
+        );
+    }
+}
+
+#[test]
+fn blocks_whose_file_is_deleted_before_their_flush_are_not_acknowledged() {
+    let folder = memory_folder();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    block_on(store.put(vec![block(1, 50)], Durability::Written)).unwrap();
+    std::fs::remove_file(last_segment(folder.path())).unwrap();
+    assert!(block_on(store.sync()).is_err() && store.fatal_error().is_some());
+}
+
+#[test]
+fn a_released_store_is_opened_again_although_a_request_still_has_it() {
+    let (folder, _) = closed_store();
+    let old = BlockStore::open(config(folder.path())).unwrap();
+    block_on(old.release());
+    assert_holds_exactly(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
+    assert!(old.pin_row(b"any").is_err() && put(&old, &[block(100, 50)]).is_err());
 }

@@ -59,7 +59,7 @@ fn a_full_database_refuses_uploads_and_still_starts_reads_and_deletes() {
     let store = open();
     let refusal = put(&store, &blocks[2..]).unwrap_err();
     assert!(refusal.kind() == Kind::Full && refusal.message().contains("more pins"), "{refusal}");
-    assert_eq!(store.storage_max(), store.usage().bytes, "the cluster sees a full board");
+    assert_eq!(store.storage_max().unwrap(), store.usage().bytes, "the cluster sees a full board");
     assert_eq!(remove(&store, &blocks[..1]), Ok(1));
     (0..pins / 4).for_each(|n| set(&store, n, None).unwrap());
     put(&store, &blocks[2..]).unwrap();

@@ -23,7 +23,10 @@ fn a_store_of_0_22_0_opens_whole_without_a_repair_and_is_continued() {
         assert_eq!(store.get_as_written(cid).unwrap().as_ref(), Some(data));
     }
     let lost = block(100, 100);
-    assert_eq!(store.lost(usize::MAX).unwrap(), [*lost.0.hash()]);
+    assert_eq!(
+        Vec::from_iter(store.lost(None, usize::MAX).unwrap().iter().map(|block| block.hash)),
+        [*lost.0.hash()]
+    );
     let pin_of = |(cid, _): &(Cid, Bytes)| PinTable::new(store.clone()).get(cid).unwrap();
     assert!(blocks[..3].iter().map(pin_of).eq([IpfsPin::Recursive, IpfsPin::Direct, IpfsPin::Unpinned]));
     // A rebuild would hide a changed format, and costs a large store many hours.

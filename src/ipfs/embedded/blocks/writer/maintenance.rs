@@ -6,7 +6,7 @@ use crate::embedded::blocks::compact::CopyPolicy;
 use crate::embedded::blocks::free_space::WritePurpose;
 use crate::embedded::blocks::index::IndexUpdate;
 use crate::embedded::blocks::lost::LossRecord;
-use crate::embedded::blocks::notes::{self, AFTER_DAMAGE, DAMAGED, DELETED};
+use crate::embedded::blocks::notes::{self, AFTER_DAMAGE, DAMAGED, DELETED, SEARCH_DUE};
 use crate::embedded::blocks::segment::{name_of, Record};
 use crate::embedded::blocks::{legacy, Entry, Hash};
 use bytes::Bytes;
@@ -14,6 +14,18 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
+
+/// The parts of a gap outside the `spared` ranges, which are sorted.
+fn without(gap: &Range<u64>, spared: &[Range<u64>]) -> Vec<Range<u64>> {
+    let (mut parts, mut start) = (Vec::new(), gap.start);
+    for span in spared {
+        parts.push(start..span.start.min(gap.end));
+        start = start.max(span.end);
+    }
+    parts.push(start..gap.end);
+    parts.retain(|part| !part.is_empty());
+    parts
+}
 
 impl BlockWriter {
     pub(super) fn remove(&mut self, mut entries: Vec<Entry>) -> Result<Vec<Hash>> {
@@ -65,8 +77,41 @@ impl BlockWriter {
         Ok(())
     }
 
+    /// Begins a new segment if somebody has deleted the current one, and lists the blocks that went with it.
+    pub(super) fn replace_deleted_segment(&mut self) -> Result<()> {
+        if !self.segment.is_gone(&self.shared.folder)? {
+            return Ok(());
+        }
+        let number = self.segment.number;
+        log::error!("the block file {} has been deleted or replaced", name_of(number));
+        self.shared.open.lock().remove(number);
+        self.roll()?;
+        self.commit()?;
+        self.list_losses(&[number].into())
+    }
+
+    pub(super) fn index_unread(&mut self, records: &[Record]) -> Result<()> {
+        self.usable()?;
+        for record in records {
+            self.shared.leases.lock().touch(&record.hash, 0);
+            if self.shared.find(&record.hash)?.is_none() {
+                self.enter(record, None)?;
+                self.commit_if_due()?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn note_searched(&mut self) -> Result<()> {
+        if self.shared.note(SEARCH_DUE)?.is_some() {
+            self.write_notes(&[(SEARCH_DUE.to_vec(), None)])?;
+        }
+        self.shared.losses.note_searched();
+        Ok(())
+    }
+
     pub(super) fn note_recovered(&mut self) -> Result<()> {
-        if self.shared.losses.count() > 0 {
+        if self.shared.losses.count() > 0 || !self.shared.unread.lock().is_empty() {
             return Ok(());
         }
         self.write_notes(&[(AFTER_DAMAGE.to_vec(), None)])
@@ -91,7 +136,11 @@ impl BlockWriter {
         self.usable()?;
         // Blocks that have come back count as repaired.
         self.commit()?;
-        if self.shared.losses.generation() == generation && self.shared.losses.count() > 0 {
+        let mut is_leased = false;
+        self.shared.each_lost(None, usize::MAX, |lost| {
+            is_leased |= self.shared.leases.lock().protects(&lost.hash)
+        })?;
+        if !is_leased && self.shared.losses.generation() == generation && self.shared.losses.count() > 0 {
             self.write_index(IndexChange { dismisses: true, ..IndexChange::default() })?;
             self.shared.losses.note_cleared();
         }
@@ -119,13 +168,13 @@ impl BlockWriter {
 
     /// Copies blocks to the end of the log, skipping those that have been moved or removed since they were
     /// read.
-    pub(super) fn relocate(&mut self, mut blocks: Vec<(Entry, Bytes)>, are_checked: bool) -> Result<()> {
+    pub(super) fn relocate(&mut self, mut blocks: Vec<(Entry, Bytes)>) -> Result<()> {
         self.usable()?;
         blocks.retain(|(entry, _)| self.shared.index.is_current(entry));
         self.shared
             .check_room(blocks.iter().map(|(entry, _)| entry.record.size()).sum(), WritePurpose::Copies)?;
         let copies = Vec::from_iter(blocks.iter().map(|(entry, data)| (entry.record.hash, data.clone())));
-        for ((entry, _), at) in blocks.into_iter().zip(self.append_all(&copies, are_checked)?) {
+        for ((entry, _), at) in blocks.into_iter().zip(self.append_all(&copies)?) {
             self.enter(&Record { at, ..entry.record }, Some(entry))?;
         }
         Ok(())
@@ -134,10 +183,9 @@ impl BlockWriter {
     /// Punches holes over gaps in a segment, if the file system supports it. Returns the bytes freed.
     pub(super) fn punch_holes(&mut self, number: u32, gaps: &[Range<u64>], dead: u64) -> Result<u64> {
         self.usable()?;
-        // The gaps include unreadable blocks, which may be the only copies.
-        if self.shared.segments_with_losses()?.contains(&number) {
-            return Ok(0);
-        }
+        // The gaps include lost blocks, which may be the only copies.
+        let spared = self.shared.spared_in(number)?;
+        let gaps = Vec::from_iter(gaps.iter().flat_map(|gap| without(gap, &spared)));
         // A moved block's new location must be durable before the old one is erased.
         if self.pending_entries() > 0 {
             self.commit()?;
@@ -149,6 +197,8 @@ impl BlockWriter {
             Err(error) if error.kind() != std::io::ErrorKind::Unsupported => {
                 log::info!("dead blocks use space until the next collection: {error}");
             }
+            // The rest is punched once the losses are settled.
+            _ if !spared.is_empty() => {}
             _ => self.account(number)?.dead_when_hollowed = dead,
         }
         let allocated = segment.allocated().context(doing())?;
@@ -173,8 +223,8 @@ impl BlockWriter {
             return Ok(());
         }
         let name = name_of(number);
-        let length = self.shared.folder.size_of(&name);
-        if length.is_some() && self.shared.segments_with_losses()?.contains(&number) {
+        let length = self.shared.folder.size_of(&name)?;
+        if length.is_some() && !self.shared.spared_in(number)?.is_empty() {
             return Ok(());
         }
         let notes = [notes::length(DELETED, number, length), notes::length(DAMAGED, number, None)];

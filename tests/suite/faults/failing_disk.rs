@@ -1,0 +1,61 @@
+//! A board with a failing disk hands on all that it still has, and heals whatever its clients do.
+
+use crate::support::cluster::{Cluster, Peer, SECRET};
+use crate::support::damage::files_below;
+use crate::support::files::becomes;
+use crate::support::logins::Login;
+use std::fs;
+use std::io::Read as _;
+use std::path::PathBuf;
+
+fn store_files(peer: &Peer, extension: &str) -> Vec<PathBuf> {
+    let mut files = files_below(&peer.folder.join("ipfs"));
+    files.retain(|path| path.extension().is_some_and(|own| own == extension));
+    files
+}
+
+#[test]
+fn a_new_board_gets_every_file_behind_a_destroyed_one() {
+    let cluster = Cluster::of(1);
+    let video = String::from_iter((0..200).map(|frame| format!("frame {frame:094}")));
+    let photos = Vec::from_iter((0..100).map(|n| format!("<photo{n}>")));
+    let files = Vec::from_iter(
+        photos.iter().map(|photo| (&photo[1..photo.len() - 1], &photo[..])).chain([("a-video", &video[..])]),
+    );
+    let old = &cluster.peers[0];
+    old.does(&["add", "--wait", "--chunker=size-100", &cluster.local("album", &files)]);
+    let path = &store_files(old, "blocks")[0];
+    let mut bytes = fs::read(path).unwrap();
+    Vec::from_iter(memchr::memmem::find_iter(&bytes, b"frame")).into_iter().for_each(|at| bytes[at] ^= 1);
+    fs::write(path, bytes).unwrap();
+
+    let mut new = Peer::init(cluster.path("new"), "new", SECRET);
+    new.start(&["daemon", "--bootstrap", &old.address()]);
+    becomes(photos.len(), || {
+        let stored = fs::read(&store_files(&new, "blocks")[0]).unwrap();
+        memchr::memmem::find_iter(&stored, b"<photo").count()
+    });
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_stalled_download_does_not_keep_a_damaged_index_from_being_rebuilt() {
+    let mut cluster = Cluster::of(1);
+    let film = String::from_iter((0..5_000).map(|frame| format!("{frame:08000}")));
+    let local = cluster.local("films", &[("film", &film), ("note", "milk")]);
+    let peer = &mut cluster.peers[0];
+    peer.does(&["add", "--wait", "--chunker=size-8000", &local]);
+    peer.stop();
+    peer.start(&["daemon"]);
+    let mut download = Login::default().begin(peer.rest(), "GET /files/films/film", 0);
+    download.read_exact(&mut [0; 10_000]).unwrap();
+    let table = &store_files(peer, "table")[0];
+    fs::write(table, "garbage").unwrap();
+    peer.does(&["scrub"]);
+    // The client goes on slowly, so that its connection never times out.
+    becomes(true, || {
+        let _ = download.read(&mut [0; 1_000]);
+        peer.log().contains("the disk with the blocks is back")
+    });
+    assert_eq!(peer.read("films/note"), "milk");
+}
