@@ -92,7 +92,7 @@ pub use pinfold_raft::journal::ExpiredPins;
 pub use pins::health::PinHealth;
 pub use pins::options::{KeptOptions, PinOptions};
 pub use pins::summary::{ReplicaSummary, RequestStatus};
-pub use pins::unfetched::UnfetchedReason;
+pub use pins::unfetched::{PinPast, UnfetchedReason};
 
 pub use placement::copies::MemberStore;
 pub use placement::leftovers::{

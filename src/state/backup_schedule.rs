@@ -62,13 +62,15 @@ pub struct ScheduleRecord {
     pub failure: Option<FailedBackup>,
 }
 
-/// What the scheduled folder held after the last run, good or failed.
+/// What the scheduled folder held after the last run, check or drop.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFindings {
     /// Newest first.
     pub flagged: Vec<FlaggedBackup>,
-    /// The newest backup that was saved complete is among the damaged ones.
-    pub last_good_damaged: bool,
+    /// The number of the newest backup that was saved complete.
+    pub last_good: Option<u64>,
+    /// That backup is damaged or gone.
+    pub last_good_lost: bool,
     /// Pins of that backup whose content the cluster never had.
     pub never_fetched: u64,
     /// Backups of other or unknown clusters, which are not rotated.
@@ -294,7 +296,13 @@ mod tests {
             vec![FlaggedBackup { number: 9, taken: Some(TIME), damaged: true, blocks_pruning: false }];
         ScheduleChange::Found {
             marker,
-            findings: BackupFindings { flagged, last_good_damaged: true, never_fetched: 4, others: 5 },
+            findings: BackupFindings {
+                flagged,
+                last_good: Some(8),
+                last_good_lost: true,
+                never_fetched: 4,
+                others: 5,
+            },
         }
     }
 
@@ -311,7 +319,7 @@ mod tests {
         for (change, bytes) in [
             (set(7, true), &[15, 0, 7, 1, b'p', 1, b'n', 1, b'/', 3, 4, 2, 0, 1][..]),
             (ScheduleChange::Clear, &[15, 1]),
-            (found(7), &[17, 3, 7, 1, 9, 1, 2, 0, 1, 0, 1, 4, 5]),
+            (found(7), &[17, 3, 7, 1, 9, 1, 2, 0, 1, 0, 1, 8, 1, 4, 5]),
             (good(7), &[15, 2, 7, 0, 2, 0, 2, 0, 3, 4, 5, 6]),
             (failed(7), &[15, 2, 7, 1, 2, 0, 1, b'r', 1]),
         ] {

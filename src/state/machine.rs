@@ -76,6 +76,11 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
+    /// Whether any member has ever been removed, or has come back with a new folder.
+    pub fn has_removed_any(store: &dyn StateStore) -> Result<bool> {
+        Ok(store.get(Table::Meta, REMOVED_KEY)?.is_some())
+    }
+
     /// Opens the state machine at the store's applied index.
     pub fn open(store: Arc<dyn StateStore>) -> Result<StateMachine> {
         let mut machine = StateMachine {

@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 
 /// Separates an error from its note.
 const NOTE: &str = "\nnever here:";
+/// A note that proves only that this peer never had the pin.
+const OUTDATED: &str = "?";
 /// In a larger cluster, notes list no members.
 const MAX_MEMBERS: usize = 32;
 
@@ -126,28 +128,41 @@ impl Inner {
         let date = self.pin(key).ok()??.timestamp;
         let is_unbroken =
             match self.record(key).ok()?.filter(|record| record.achieved != AttemptOutcome::Intended) {
-                Some(earlier) => judge_note(earlier.note()?, &members, date)?,
-                None => date.secs >= self.continuity.0.lock().since,
+                Some(earlier) => judge_note(earlier.note()?, &members, date),
+                None => Some(date.secs >= self.continuity.0.lock().since),
             };
-        Some(format!("{NOTE}{}", if is_unbroken { members.join(",") } else { dated_note(date) }))
+        let note = match is_unbroken {
+            Some(true) => members.join(","),
+            Some(false) => dated_note(date),
+            None => OUTDATED.to_owned(),
+        };
+        Some(format!("{NOTE}{note}"))
     }
 }
 
 impl Tracker {
     /// As [`Tracker::fetch_histories`], but without waiting for a first attempt to fail: a pin that is
-    /// allocated to this peer gets the history that such a failure would give it. Blocking.
-    pub fn fetch_histories_so_far(&self, keys: &[Vec<u8>]) -> Result<Vec<FetchHistory>> {
+    /// allocated to this peer gets the history that such a failure would give it. `None` for a pin that may have
+    /// been on this very peer. Blocking.
+    pub fn fetch_histories_so_far(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<FetchHistory>>> {
         let inner = &self.inner;
         inner.continuity.follow_members(&*inner.store);
         let since = inner.continuity.0.lock().since;
-        let mut histories = self.fetch_histories(keys)?;
-        for (history, key) in histories.iter_mut().zip(keys) {
-            let is_followed = |pin: Pin| pin.timestamp.secs >= since && pin.is_allocated_to(&inner.me);
-            if *history == FetchHistory::Untried && inner.pin(key)?.is_some_and(is_followed) {
-                *history = FetchHistory::NeverHad { obstacle: FetchObstacle::NoProvider, nobody_left: true };
-            }
-        }
-        Ok(histories)
+        let is_followed = |pin: Pin| pin.timestamp.secs >= since && pin.is_allocated_to(&inner.me);
+        // A store that does not work may well have an upload.
+        let was_never_here = |record: TrackerRecord| {
+            record.note().is_some() && FetchObstacle::of(record.message()) != FetchObstacle::Other
+        };
+        let so_far = |(history, key): (FetchHistory, &Vec<u8>)| {
+            Ok(match history {
+                FetchHistory::Untried if inner.pin(key)?.is_some_and(is_followed) => {
+                    Some(FetchHistory::NeverHad { obstacle: FetchObstacle::NoProvider, nobody_left: true })
+                }
+                FetchHistory::Untried => Some(history),
+                _ => inner.record(key)?.is_some_and(was_never_here).then_some(history),
+            })
+        };
+        self.fetch_histories(keys)?.into_iter().zip(keys).map(so_far).collect()
     }
 
     /// Uses only the records, without asking the node. Blocking.

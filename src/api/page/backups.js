@@ -10,8 +10,8 @@ import { UNENCRYPTED, changeSchedule, localTime } from "./schedule.js";
 
 /** @typedef {import("./restore.js").Job} Job */
 /** @typedef {{ started: string, new_bytes: number, free_bytes: number }} GoodBackup */
-/** @typedef {{ number: number, taken: string | null, damaged: boolean }} FlaggedBackup */
-/** @typedef {{ flagged: FlaggedBackup[], last_good_damaged: boolean, never_fetched: number, others: number }} Findings */
+/** @typedef {{ number: number, taken: string | null, damaged: boolean, blocks_pruning: boolean }} FlaggedBackup */
+/** @typedef {{ flagged: FlaggedBackup[], last_good_lost: boolean, never_fetched: number, others: number }} Findings */
 /** @typedef {import("./schedule.js").Schedule & { findings: Findings, last_good: GoodBackup | null, failure: { finished: string, reason: string } | null }} Status */
 /** @typedef {{ key: string, text: string, detail?: string, job?: Job, actions: [string, () => Promise<unknown>][] }} Line */
 
@@ -29,13 +29,27 @@ async function turnOff() {
 }
 
 /**
+ * @param {FlaggedBackup} backup
+ * @returns {Line}
+ */
+function flaggedLine({ number: count, taken, damaged, blocks_pruning: blocksPruning }) {
+  const drop = async () => {
+    if (await agreed([`Drop backup ${count}?`], "Drop", "Files that only this backup has are then gone for good. Restore what you need of it first.")) await ask(`backups/findings?drop=${count}`, "POST");
+  };
+  return {
+    key: `backup ${count}`,
+    text: `Backup ${count}${taken ? ` of ${moment(taken)}` : ""} is ${damaged ? "damaged" : "incomplete"}.`,
+    detail: `It cannot be restored in full${blocksPruning ? ", and no space is freed while it is kept" : ""}.`,
+    actions: [["Drop …", drop]],
+  };
+}
+
+/**
  * @param {Findings} findings
  * @returns {Line[]}
  */
-function findingLines({ flagged, never_fetched: unfetched, others }) {
-  const damaged = flagged.filter((backup) => backup.damaged).map((backup) => (backup.taken ? moment(backup.taken) : `Number ${backup.number}`));
+function noteLines({ never_fetched: unfetched, others }) {
   return [
-    { key: "damaged", count: damaged.length, title: "Damaged backups", detail: `${damaged.join("; ")}. These cannot be restored in full.` },
     { key: "unfetched", count: unfetched, title: "Pins saved without their content", detail: "No board has ever fetched that content." },
     { key: "others", count: others, title: "Backups of another cluster", detail: "New backups do not replace them." },
   ].filter(({ count }) => count).map(({ key, count, title, detail }) => ({ key, text: `${title}: ${number(count)}`, detail, actions: [] }));
@@ -52,8 +66,9 @@ function scheduleLines(status) {
   const { peername, folder, minute, keep, last_good: good, failure, findings } = status;
   const sizes = good ? `${bytes(good.new_bytes)} new, ${bytes(good.free_bytes)} free on the disk.` : "";
   return [
-    { key: "last", text: `Last good backup: ${good ? moment(good.started) : "none yet"}${good && findings.last_good_damaged ? " (damaged since)" : ""}`, detail: failure ? `The backup of ${moment(failure.finished)} failed: ${failure.reason}` : sizes, actions: [["Back up now", backUpNow]] },
-    ...findingLines(findings),
+    { key: "last", text: `Last good backup: ${good ? moment(good.started) : "none yet"}${good && findings.last_good_lost ? " (now damaged or gone)" : ""}`, detail: failure ? `The backup of ${moment(failure.finished)} failed: ${failure.reason}` : sizes, actions: [["Back up now", backUpNow]] },
+    ...findings.flagged.map(flaggedLine),
+    ...noteLines(findings),
     { key: "schedule", text: `Every day at ${localTime(minute)}, ${peername} backs up to ${folder} and keeps the last ${keep}.`, detail: UNENCRYPTED, actions: [["Change the schedule", changeSchedule], ["Turn off …", turnOff]] },
   ];
 }

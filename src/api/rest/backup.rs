@@ -45,8 +45,7 @@ impl Rest {
 
     pub(super) async fn backup_unfetched(&self, call: RestCall) -> Result<Response> {
         let pins = listed_cids(&call.body.collect(MAX_CIDS).await?)?;
-        let unfetched = self.cluster.backups().never_fetched(&call.principal, pins).await?;
-        answer(&Vec::from_iter(unfetched.iter().map(Cid::to_string)))
+        answer(&self.cluster.backups().pasts(&call.principal, pins).await?)
     }
 
     pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {

@@ -171,6 +171,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.cluster.backup_jobs().clear_schedule(&call.principal).await.map(|()| no_content());
         POST "/backups/run" Admin Pinfold Holders "Starts the scheduled backup now, and returns its job.",
             |api, call| answer(&api.cluster.backup_jobs().back_up_now(&call.principal).await?);
+        POST "/backups/findings" Admin Pinfold Holders "Reads the schedule's `findings` from its folder again. With `drop=NUMBER`, it first drops that flagged backup.",
+            |api, call| api.cluster.backup_jobs().review_findings(&call.principal, call.query.number("drop")?).await.map(|()| no_content());
         GET "/backups/jobs" Admin Pinfold Holders "Each board's running or last backup, preview or restore, without its result.",
             |api, call| answer(&api.cluster.backup_jobs().jobs(&call.principal).await?);
         GET "/backups/ID/places" Admin Pinfold Holders "The places that a board allows, with the backups up to two levels below them and in `folder`. It wakes their disks.",
@@ -185,7 +187,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.stop_backup_job(&call).await;
         POST "/backup/blocks" Reader Pinfold Holders "For `pinfold backup`: takes a JSON array of up to 512 CIDs, and returns a CAR archive of the blocks that a board has, in that order.",
             |api, call| api.backup_blocks(call).await;
-        POST "/backup/unfetched" Reader Pinfold Holders "For `pinfold backup`: takes a JSON array of up to 512 pinned CIDs, and returns those that no board has ever had in full.",
+        POST "/backup/unfetched" Reader Pinfold Holders "For `pinfold backup`: takes a JSON array of up to 512 pinned CIDs, and says of each whether its content was `never_fetched`, `never_on_these_boards`, or `unknown`.",
             |api, call| api.backup_unfetched(call).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;

@@ -6,7 +6,7 @@ use super::format::{
 };
 use super::{links, BackupService};
 use crate::accounts::Vault;
-use crate::Principal;
+use crate::{PinPast, Principal};
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
@@ -65,11 +65,10 @@ impl BackupService {
         Ok(in_pages(lines.await?).inspect(move |_| _ = &reader).boxed())
     }
 
-    /// Those of these pins whose content the cluster has never had in full. No file has such a pin, so none of
-    /// them is private.
-    pub async fn never_fetched(&self, by: &Principal, pins: Vec<Cid>) -> Result<Vec<Cid>> {
+    /// The answer for the pin of a file is that for a CID without any pin, so it shows nothing private.
+    pub async fn pasts(&self, by: &Principal, pins: Vec<Cid>) -> Result<Vec<PinPast>> {
         by.check_unlimited()?;
-        Ok(self.pins.unfetched_check().so_far(pins).await)
+        self.pins.unfetched_check().pasts(pins).await
     }
 
     fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<BackupHeader> {

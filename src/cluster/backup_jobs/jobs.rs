@@ -94,10 +94,7 @@ impl BackupJobService {
     /// Starts a backup, or returns the one that is already running.
     pub async fn back_up_now(&self, by: &Principal) -> Result<BackupJob> {
         by.check_admin("start a backup")?;
-        self.local.catch_up().await?;
-        let record = self
-            .record()?
-            .ok_or_else(|| Error::conflict("no backups are scheduled: choose a folder for them first"))?;
+        let record = self.current_record().await?;
         self.ask(parse_board(&record.schedule.peer)?, &START, &JobOrder::Backup).await
     }
 

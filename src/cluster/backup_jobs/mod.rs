@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `schedule` | setting the schedule |
 //! | `timing` | when a backup is due, and when it is overdue (pure) |
-//! | `status` | how the backups are doing |
+//! | `status`, `findings` | how the backups are doing; which of them are damaged |
 //! | `jobs`, `worker` | starting, watching and stopping a board's one job; running it |
 //! | `browsing` | the backups on a board's disks, and the files in one |
 //! | `runner` | the interface that the daemon implements |
@@ -13,6 +13,7 @@
 //! It must never touch a backup disk for a status, or name anything that the admin may not read.
 
 mod browsing;
+mod findings;
 mod jobs;
 mod runner;
 mod schedule;
@@ -36,7 +37,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Notify};
 use pinfold_net::rpc::Method;
-use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
+use pinfold_state::backup_schedule::ScheduleRecord;
 use pinfold_state::version;
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, OnceLock};
@@ -75,6 +76,7 @@ impl BackupJobService {
     pub(crate) fn start(self: &Arc<Self>) {
         let calls = self.local.rpc.answers(self.clone());
         browsing::answers(&calls);
+        findings::answers(&calls);
         jobs::answers(&calls);
         schedule::answers(&calls);
     }
@@ -89,8 +91,10 @@ impl BackupJobService {
         ScheduleRecord::read(&*self.local.state)
     }
 
-    pub fn findings(&self) -> Result<BackupFindings> {
-        BackupFindings::read(&*self.local.state)
+    async fn current_record(&self) -> Result<ScheduleRecord> {
+        self.local.catch_up().await?;
+        self.record()?
+            .ok_or_else(|| Error::conflict("no backups are scheduled: choose a folder for them first"))
     }
 
     fn runner(&self) -> Result<&Arc<dyn BackupRunner>> {

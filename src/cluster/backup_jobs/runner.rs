@@ -46,6 +46,8 @@ pub trait BackupRunner: Send + Sync {
     /// What the last check found in the marked folder, for a cluster that has had these ids.
     fn findings(&self, folder: &str, marker: u64, own_ids: &[String]) -> Result<BackupFindings>;
 
+    fn drop_backup(&self, folder: &str, marker: u64, number: u64) -> Result<()>;
+
     fn describe(&self, folder: &str, number: u64) -> Result<ListedBackup>;
 
     /// Visits the saved tree without Removed, each folder directly before its contents.

@@ -77,7 +77,7 @@ impl BackupStatus {
             command: own(command),
         };
         let last = match &self.last_good {
-            Some(_) if self.findings.last_good_damaged => "the last good one is damaged".to_owned(),
+            Some(_) if self.findings.last_good_lost => "the last good one is damaged or gone".to_owned(),
             Some(good) => format!("the last good one is from {} UTC", good.started.plain()),
             None => "there is no good one yet".to_owned(),
         };
@@ -93,6 +93,9 @@ impl BackupStatus {
                 format!("the backup on {peername} is overdue, and {last}: check that board, or choose another"),
                 "backup-schedule --now",
             )),
+            None if self.findings.last_good_lost => {
+                Some((format!("the last good backup on {peername} is damaged or gone: back up again"), "backup-schedule --now"))
+            }
             None => None,
         };
         let damage = self.damage().map(|(what, command)| problem(peer, what, &command));
@@ -105,8 +108,13 @@ impl BackupStatus {
         let Some(oldest) = flagged.last() else {
             let archives =
                 counted(self.last_good.as_ref().filter(|good| good.damaged > 0)?.damaged, "damaged archive");
+            // There are no findings while a board runs a release before 0.23.
+            let effect = self
+                .findings
+                .last_good
+                .map_or("so older backups may lack files", |_| "but no backup has lost anything");
             let what = format!(
-                "the backup disk of {peername} had {archives}, so older backups may lack files: replace the disk if that happens again"
+"the backup disk of {peername} had {archives}, {effect}: replace the disk if that happens again"
             );
             return Some((what, "backup-schedule".to_owned()));
         };
@@ -120,7 +128,7 @@ impl BackupStatus {
         let cost =
             if flagged.iter().any(|backup| backup.blocks_pruning) { ", so no space is freed" } else { "" };
         Some((
-            format!("the backup disk of {peername} has {groups}{cost}: check the disk, drop on {peername} what cannot be put back, and back up again"),
+            format!("the backup disk of {peername} has {groups}{cost}: check the disk, and drop what cannot be put back"),
             format!("backup --drop {} {}", BackupRotation::name_of(oldest.number), quoted(Path::new(folder))),
         ))
     }

@@ -7,9 +7,7 @@ use async_trait::async_trait;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{next_event, Round, Worker};
-use pinfold_state::backup_schedule::{
-    BackupFindings, FailedBackup, GoodBackup, ScheduleChange, ScheduleRecord, MAX_TEXT,
-};
+use pinfold_state::backup_schedule::{FailedBackup, GoodBackup, ScheduleChange, ScheduleRecord, MAX_TEXT};
 use pinfold_state::codec::cut;
 use pinfold_state::tree::Viewer;
 use pinfold_state::{version, Event};
@@ -106,7 +104,11 @@ impl JobWorker {
         // If the disk has disappeared, report that as the cause of any other error.
         let disk = self.check_disk(&record).await;
         let (disk_missing, ran) = (disk.is_err(), disk.and(ran));
-        let findings = if disk_missing { Ok(None) } else { self.read_findings(&record).await.map(Some) };
+        let findings = if disk_missing {
+            Ok(None)
+        } else {
+            self.service.read_findings(&record, ran.is_ok()).await.map(Some)
+        };
         let mut ran = ran.and_then(|totals| findings.clone().map(|_| totals));
         if let Ok(Some(findings)) = findings {
             if local.consensus.cluster_version() < version::BACKUP_FINDINGS {
@@ -135,12 +137,6 @@ impl JobWorker {
         };
         self.commit(ScheduleChange::Ran { marker: record.marker, outcome }).await;
         ran.map(drop)
-    }
-
-    async fn read_findings(&self, record: &ScheduleRecord) -> Result<BackupFindings> {
-        let (folder, marker, own_ids) =
-            (record.schedule.folder.clone(), record.marker, self.service.local.cluster_ids()?);
-        self.service.on_disk(move |runner| runner.findings(&folder, marker, &own_ids)).await
     }
 
     /// Retrying forever blocks nothing: no other job can run without a majority either.

@@ -10,11 +10,13 @@ use crate::publishing::PublicNetwork;
 use crate::rpc::Handlers;
 use cid::Cid;
 use futures::future::try_join_all;
+use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::{GlobalPinInfo, PinInfo};
 use pinfold_net::rpc::Method;
-use pinfold_state::Pin;
+use pinfold_state::{Pin, StateMachine};
 use pinfold_tracker::{FetchHistory, FetchObstacle, TrackerStatus};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,12 +26,13 @@ use std::time::Duration;
 /// The maximum number of pins per call: one page of a survey.
 const MAX_ASKED: usize = 1_000;
 
-type HistoryMethod = Method<Vec<Vec<u8>>, Vec<FetchHistory>>;
+type HistoryMethod<A> = Method<Vec<Vec<u8>>, Vec<A>>;
 
 /// For backups, which can wait for a busy board but not for a first attempt to fail.
-const HISTORIES_SO_FAR: HistoryMethod =
+const HISTORIES_SO_FAR: HistoryMethod<Option<FetchHistory>> =
     Method::of_members("cluster.fetch_histories_so_far", Duration::from_secs(30));
-const HISTORIES: HistoryMethod = Method::of_members("cluster.fetch_histories", Duration::from_secs(2));
+const HISTORIES: HistoryMethod<FetchHistory> =
+    Method::of_members("cluster.fetch_histories", Duration::from_secs(2));
 
 pub(super) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&HISTORIES_SO_FAR, |service, _, mut keys| {
@@ -119,34 +122,46 @@ fn proven_obstacle(histories: impl IntoIterator<Item = FetchHistory>) -> Option<
     found.filter(|_| is_proven)
 }
 
-/// The pin at this place of the boards' answers and its obstacle, if no board has ever had it. Blocking.
-fn proven(
-    local: &LocalPeer,
-    answers: &[Vec<FetchHistory>],
-    place: usize,
-    cid: &Cid,
-) -> Option<(Pin, FetchObstacle)> {
-    let obstacle = proven_obstacle(
-        answers.iter().map(|all| all.get(place).copied().unwrap_or(FetchHistory::MayHaveHad)),
-    )?;
-    // A file had a copy when it entered the tree.
-    let pin = local.find(cid).ok()?.filter(|_| local.tree().has_files(cid) == Ok(false))?;
-    Some((pin, obstacle))
+/// A pin that keeps no file, since a file had a copy when it entered the tree. Blocking.
+fn pin_without_files(local: &LocalPeer, cid: &Cid) -> Option<Pin> {
+    local.find(cid).ok()?.filter(|_| local.tree().has_files(cid) == Ok(false))
+}
+
+/// Whether the cluster has ever had all the content of a pin, for a backup that lacks some.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PinPast {
+    NeverFetched,
+    /// A board that has left may have had it.
+    NeverOnTheseBoards,
+    #[serde(other)]
+    Unknown,
 }
 
 impl UnfetchedCheck {
-    /// Those of these pins that no board has had so far, including those whose first attempt has not ended.
-    pub(crate) async fn so_far(&self, cids: Vec<Cid>) -> Vec<Cid> {
+    /// Unlike [`UnfetchedCheck::among`], it also judges pins whose first attempt has not ended, and those that
+    /// were restored from another cluster.
+    pub(crate) async fn pasts(&self, cids: Vec<Cid>) -> Result<Vec<PinPast>> {
         let Some(answers) = self.histories(&HISTORIES_SO_FAR, &cids).await else {
             // A board before 0.23 lacks that call.
-            return self.among(cids).await.into_keys().collect();
+            let proven = self.among(cids.clone()).await;
+            return Ok(cids
+                .iter()
+                .map(|cid| proven.get(cid).map_or(PinPast::Unknown, |_| PinPast::NeverFetched))
+                .collect());
         };
         let local = self.local.clone();
+        let nobody_ever_left =
+            !StateMachine::has_removed_any(&*local.state)? && local.ancestors()?.is_empty();
         let judge = move |(place, cid): (usize, Cid)| {
-            // A store that does not work may well have an upload.
-            (proven(&local, &answers, place, &cid)?.1 != FetchObstacle::Other).then_some(cid)
+            let histories: Option<Vec<_>> = answers.iter().map(|all| *all.get(place)?).collect();
+            match pin_without_files(&local, &cid).and(histories).map(proven_obstacle) {
+                None => PinPast::Unknown,
+                Some(None) if !nobody_ever_left => PinPast::NeverOnTheseBoards,
+                Some(_) => PinPast::NeverFetched,
+            }
         };
-        runtime::unblock(move || cids.into_iter().enumerate().filter_map(judge).collect()).await
+        Ok(runtime::unblock(move || cids.into_iter().enumerate().map(judge).collect()).await)
     }
 
     /// Those of these pins that no board has ever had. One without a reason has begun to arrive.
@@ -162,7 +177,9 @@ impl UnfetchedCheck {
         let is_private = local.holder_ids().iter().all(|peer| self.network.public_board(peer).is_none());
         let shares_everything = self.network.shares_everything();
         let judge = move |(place, cid): (usize, Cid)| {
-            let (pin, obstacle) = proven(&local, &answers, place, &cid)?;
+            let histories =
+                answers.iter().map(|all| all.get(place).copied().unwrap_or(FetchHistory::MayHaveHad));
+            let (obstacle, pin) = (proven_obstacle(histories)?, pin_without_files(&local, &cid)?);
             let reason = match obstacle {
                 FetchObstacle::Other => return None,
                 FetchObstacle::Overcome => return Some((cid, None)),
@@ -181,7 +198,11 @@ impl UnfetchedCheck {
     }
 
     /// Asks every board, not just the holders, since failover takes a silent one out of the allocations.
-    async fn histories(&self, method: &HistoryMethod, cids: &[Cid]) -> Option<Vec<Vec<FetchHistory>>> {
+    async fn histories<A: DeserializeOwned>(
+        &self,
+        method: &HistoryMethod<A>,
+        cids: &[Cid],
+    ) -> Option<Vec<Vec<A>>> {
         let LocalPeer { consensus, rpc, .. } = &*self.local;
         let boards = Vec::from_iter(consensus.members().into_iter().filter(|member| !member.witness));
         if !boards.iter().all(|board| consensus.answers(board)) {

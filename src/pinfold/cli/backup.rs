@@ -51,8 +51,9 @@ use folder::{FolderBackup, LatestBackup, RotationReport};
 use hyper::Method;
 use manifest::{to_json, BackupPart, ContentCoverage, Manifest};
 use pinfold_base::advice::here;
-use pinfold_base::durable::make_folder;
+use pinfold_base::durable::{folder_of, make_folder};
 use pinfold_base::error::Kind;
+use pinfold_base::lookup;
 use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::backup_jobs::MARKER_FILE;
 use pinfold_config::{PeerFolder, ProgramName};
@@ -87,10 +88,15 @@ fn is_witness(client: &Client) -> bool {
     client.call(&Method::GET, "/id").is_ok_and(|id| id.is_some_and(|id| id["role"] == "witness"))
 }
 
+/// Whether a folder is, or may be, that of a schedule.
+fn is_scheduled(dir: &Path) -> bool {
+    lookup::is_taken(&dir.join(MARKER_FILE)) != Ok(false)
+}
+
 /// Without `--keep`, a run in the schedule's folder keeps as many as the schedule does.
 fn default_keep(client: &Client, dir: &Path) -> Keep {
     let scheduled = || {
-        dir.join(MARKER_FILE).symlink_metadata().ok()?;
+        is_scheduled(dir).then_some(())?;
         usize::try_from(client.call(&Method::GET, "/backups/schedule").ok()??["keep"].as_u64()?).ok()
     };
     Keep::AtLeast(scheduled().map_or(KEEP, |scheduled| scheduled.max(KEEP)))
@@ -109,6 +115,18 @@ fn drop_one(dir: &Path, name: &str, encoding: Encoding) -> Outcome {
 /// The API does not answer, or the folder cannot be written; older backups then stay as they are.
 /// [`Failure::Found`] when no board can supply some of the content.
 pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encoding: Encoding) -> Outcome {
+    let outcome = perform(client, config, args, encoding);
+    let named = args.folder.as_deref().filter(|_| super::job::reader().is_none()).map(Path::new);
+    if named
+        .is_some_and(|path| is_scheduled(BackupPart::number_of_list(path).map_or(path, |_| folder_of(path))))
+    {
+        // A check needs no peer, and the schedule's next run records the findings anyway.
+        let _ = client.call(&Method::POST, "/backups/findings");
+    }
+    outcome
+}
+
+fn perform(client: &Client, config: Option<&str>, args: &commands::Backup, encoding: Encoding) -> Outcome {
     let wrong = |why: &str| Err(Failure::argument("parsing flags", why));
     let is_stream = args.folder.as_deref() == Some(STANDARD_STREAM);
     let secrets = match (args.secrets, args.no_secrets) {

@@ -1,5 +1,7 @@
-//! What the peer shows of the backups in a folder, without reading their content.
+//! What the peer itself does with the backups in a folder, without reading their content.
 
+use super::archives::lock::FolderLock;
+use super::backup::files::drop_backup;
 use super::backup::inventory::{backups_for, open_regular};
 use super::backup::manifest::{unfinished_cluster, BackupPart, Manifest};
 use super::backup::marks::BackupMark;
@@ -46,10 +48,16 @@ pub fn findings(folder: &Path, own_ids: &[String]) -> Result<BackupFindings> {
         .and_then(|good| Manifest::read(&open(folder, BackupPart::Manifest, good.number).ok()?).ok());
     Ok(BackupFindings {
         flagged: flagged.filter(|backup| backup.damaged || backup.blocks_pruning).take(MAX_FLAGGED).collect(),
-        last_good_damaged: last_good.is_some_and(|good| good.is_damaged),
+        last_good: last_good.map(|good| good.number),
+        last_good_lost: last_good.is_some_and(|good| good.is_damaged),
         never_fetched: manifest.map_or(0, |manifest| manifest.never_fetched.count()),
         others: backups.iter().filter(|backup| backup.owner == BackupOwner::Other).count() as u64,
     })
+}
+
+pub fn drop_one(folder: &Path, number: u64) -> Result<()> {
+    let _lock = FolderLock::shared(folder);
+    drop_backup(folder, number).map(drop)
 }
 
 /// First backups that were interrupted. They have no number yet, but may be all that is left of their

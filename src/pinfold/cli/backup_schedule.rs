@@ -80,7 +80,11 @@ fn wait(ctl: &Ctl<'_>, mut job: Option<BackupJob>) -> Outcome<bool> {
         job = ctl.client.ask(&Method::GET, &format!("/backups/{peer}/jobs/{id}"))?.0;
     }
     let is_good = |status: BackupStatus| {
-        status.failure.is_none() && status.last_good.is_some() && !status.overdue && !status.board_removed
+        status.failure.is_none()
+            && status.last_good.is_some()
+            && !status.overdue
+            && !status.board_removed
+            && !status.findings.last_good_lost
     };
     Ok(job.is_none_or(|job| job.error.is_none()) && status(ctl, true)?.0.is_some_and(is_good))
 }
@@ -98,7 +102,7 @@ fn progress_text(JobProgress { phase, done, total, in_bytes }: &JobProgress) -> 
 /// The last good backup and the running one, for `overview` too.
 pub(super) fn summary(status: &BackupStatus) -> String {
     let board = plain(&status.schedule.peername);
-    let since = if status.findings.last_good_damaged { ", damaged since" } else { "" };
+    let since = if status.findings.last_good_lost { ", now damaged or gone" } else { "" };
     let mut text = match &status.last_good {
         Some(good) => format!(
             "last good backup: {} on {board} ({} new, {} verified, {} free){since}\n",

@@ -11,6 +11,10 @@ use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// For the whole process, like the umask.
+static IS_PRIVATE: AtomicBool = AtomicBool::new(false);
 
 /// If `output` is or may be in a peer's folder, makes all that this process creates from now on private, and
 /// returns true.
@@ -18,11 +22,20 @@ pub(super) fn protect(output: &Path) -> bool {
     let folder = folder_of(output);
     let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
     let is_in_snap = snap::folder().is_some_and(|common| folder.starts_with(folder_of(&common)));
-    let is_private = is_in_snap || lookup::is_taken(&folder.join("identity.json")) != Ok(false);
+    let is_peers = |above: &Path| {
+        ["identity.json", "service.json"].iter().all(|name| lookup::is_taken(&above.join(name)) != Ok(false))
+    };
+    let is_private = is_in_snap || folder.ancestors().any(is_peers);
     if is_private {
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
+        IS_PRIVATE.store(true, Ordering::Relaxed);
     }
     is_private
+}
+
+/// The permissions for a file with a stored `mode`, to which the umask does not apply.
+pub(super) fn permissions(mode: u32) -> Permissions {
+    Permissions::from_mode(if IS_PRIVATE.load(Ordering::Relaxed) { mode & 0o700 } else { mode })
 }
 
 /// Creates or empties a file that the user has named.

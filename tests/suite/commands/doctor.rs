@@ -437,7 +437,9 @@ fn all_that_a_peer_creates_in_its_own_open_folder_is_private() {
     peer.does(&["config", "set", "cluster.peername=attic"]);
     peer.does(&["change-secret"]);
     let [note, graph, export] = ["note", "graph", "export"].map(|name| format!("{}/{name}", peer.path()));
-    peer.does(&["get", "note", "-o", &note]);
+    // An added file has a stored mode.
+    peer.does(&["add", concat!(env!("CARGO_MANIFEST_DIR"), "/README.md")]);
+    peer.does(&["get", "README.md", "-o", &note]);
     peer.does(&["health", "graph", "--file", &graph]);
     peer.stop();
     std::fs::write(&export, "an earlier export").expect("written");

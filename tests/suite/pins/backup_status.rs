@@ -1,11 +1,17 @@
 //! What the commands, the page and the alerts say about each kept backup.
 
 use super::backup_rotation::list;
+use super::page_restore::sign_in;
 use super::scheduled_backups::{alerts, cluster_with, status, NOW, SET_UP};
+use crate::support::browser::Browser;
 use crate::support::cluster::{cid_of, ok, Cluster, Peer};
-use crate::support::damage::{only_archive, overwrite};
+use crate::support::damage::{archives_of, only_archive, overwrite};
+use crate::support::disk::SmallDisk;
+use crate::support::files::becomes;
+use crate::support::logins::Login;
 use serde_json::json;
 use std::fs;
+use std::path::Path;
 
 /// The backups that the page offers as complete, newest first.
 pub(super) fn complete_on_page(peer: &Peer) -> Vec<u64> {
@@ -34,6 +40,7 @@ fn an_older_backup_that_lacks_an_archive_is_named_everywhere_until_it_is_mended_
     fs::rename(&archive, &aside).unwrap();
     peer.refuses(&["backup", "--verify", &folder], &format!("{} is damaged", list(1)));
     assert_eq!(complete_on_page(peer), [2]);
+    assert_eq!(status(peer)["findings"]["flagged"][0]["number"], 1);
     peer.does(&["backup", "--verify", &format!("{folder}/{}", list(2))]);
     let said = peer.does(NOW);
     assert!(
@@ -50,8 +57,15 @@ fn an_older_backup_that_lacks_an_archive_is_named_everywhere_until_it_is_mended_
     peer.does(NOW);
     assert!(peer.does(&["overview"]).contains(&format!("backup --drop {} {folder}", list(1))));
     assert!(archive.exists());
-    peer.does(&["backup", "--drop", &list(1), &folder]);
-    assert!(!peer.does(NOW).contains("damaged") && !archive.exists());
+    let drop_on_page =
+        |number: u64| Login::default().ask(peer, &format!("POST /backups/findings?drop={number}"), "").0;
+    assert_eq!([2, 1].map(drop_on_page), [409, 204]);
+    assert!(!peer.does(&["overview"]).contains("damaged"));
+    peer.does(NOW);
+    assert!(!archive.exists());
+    peer.does(&["backup", "--drop", &list(2), &folder]);
+    peer.refuses(&["backup-schedule", "--wait"], "is damaged or gone");
+    assert!(!peer.does(NOW).contains("damaged"));
 }
 
 #[test]
@@ -82,6 +96,7 @@ fn a_pin_that_was_never_fetched_fails_no_backup_but_one_that_was_lost_does() {
     let target = Cluster::of(1);
     target.peers[0].does(&["restore", &folder]);
     assert!(target.peers[0].pinned_cids().contains(&cid_of(1)));
+    target.peers[0].does(&["backup", "--content", &target.local("backup", &[])]);
 
     let site = peer.put("site", "a site that rots");
     peer.does(&["pin", "add", "--wait", &site]);
@@ -89,4 +104,92 @@ fn a_pin_that_was_never_fetched_fails_no_backup_but_one_that_was_lost_does() {
     peer.does(&["removed", "--empty"]);
     overwrite(&peer.folder.join("ipfs"), b"a site that rots");
     peer.refuses(NOW, "all but 1 pin");
+}
+
+#[test]
+fn after_a_board_has_left_only_an_earlier_backup_proves_that_a_pin_was_never_fetched() {
+    let cluster =
+        Cluster::with(2, |_, config| config["ipfs_connector"]["embedded"]["pin_timeout"] = json!("1s"));
+    let (peer, [earlier, new]) = (&cluster.peers[0], ["earlier", "new"].map(|name| cluster.local(name, &[])));
+    let dead = cid_of(1);
+    peer.json("POST", &format!("/pins/{dead}"));
+    peer.wait_status(&dead, "pin_error", 2);
+    peer.does(&["backup", "--content", &earlier]);
+    peer.does(&["peers", "rm", &cluster.peers[1].id()]);
+    peer.json("POST", &format!("/pins/{dead}/recover"));
+    peer.wait_status(&dead, "pin_error", 1);
+    peer.put("note", "milk");
+    peer.does(&["backup", "--content", &earlier]);
+    peer.refuses(&["backup", "--content", &new], "not in the backup");
+}
+
+/// Two backups that share nothing, and a cluster that has the content of neither.
+fn make_two_backups(peer: &Peer, folder: &str) {
+    for name in ["first", "second"] {
+        peer.put(name, name.repeat(100));
+        peer.does(&["backup", "--content", folder]);
+        peer.does(&["rm", name]);
+        peer.does(&["removed", "--empty"]);
+    }
+}
+
+#[test]
+fn a_damaged_newest_list_does_not_keep_the_other_backups_from_being_verified() {
+    let cluster = Cluster::of(1);
+    let (peer, folder) = (&cluster.peers[0], cluster.local("backup", &[]));
+    make_two_backups(peer, &folder);
+    fs::write(format!("{folder}/{}", list(2)), "").unwrap();
+    let archive = &archives_of(&folder)[0];
+    let mut bytes = fs::read(archive).unwrap();
+    bytes[300] ^= 1;
+    fs::write(archive, bytes).unwrap();
+    peer.refuses(&["backup", "--verify", &folder], &format!("{} is damaged", list(1)));
+}
+
+#[test]
+fn a_full_disk_costs_no_backup_whose_space_cannot_be_freed() {
+    let cluster = Cluster::of(1);
+    let Some(disk) = SmallDisk::mount(&cluster.path("disk"), 16) else { return };
+    let (peer, folder) = (&cluster.peers[0], cluster.local("disk/backup", &[]));
+    (0..2).for_each(|_| make_two_backups(peer, &folder));
+    fs::write(format!("{folder}/{}", list(4)), "").unwrap();
+    peer.put("third", "new");
+    disk.fill_to(1 << 20);
+    peer.refuses(&["backup", "--content", "--keep=1", &folder], &format!("--drop {}", list(4)));
+    assert!(Path::new(&folder).join(list(1)).exists());
+}
+
+#[test]
+fn runs_without_content_that_overlap_spoil_nothing() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    peer.put("note", "milk");
+    for round in 0..10 {
+        let folder = cluster.local(&format!("backup{round}"), &[]);
+        std::thread::scope(|scope| {
+            (0..3).for_each(|_| drop(scope.spawn(|| peer.does(&["backup", &folder]))))
+        });
+        assert_eq!(peer.report(&["backup", "--verify", &folder]).1["secrets"], true);
+    }
+}
+
+#[test]
+#[ignore = "slow: drives a browser"]
+fn an_admin_drops_a_damaged_backup_on_the_page() {
+    let Some(browser) = Browser::open() else { return };
+    let disk = tempfile::tempdir().unwrap();
+    let mut cluster = cluster_with(1, disk.path());
+    let (peer, folder) = (&mut cluster.peers[0], format!("{}/pinfold-backup", disk.path().display()));
+    make_two_backups(peer, &folder);
+    fs::remove_file(&archives_of(&folder)[0]).unwrap();
+    peer.put("third", "new");
+    peer.does(SET_UP);
+    peer.add_user("ann", &[]);
+    sign_in(&browser, peer, "boards");
+    browser.shows("#backups", "is damaged.");
+    browser.picture("damaged-backup");
+    browser.click("Drop …");
+    browser.click("Drop");
+    becomes(false, || Path::new(&folder).join(list(1)).exists());
+    browser.wait("!document.body.innerText.includes('damaged')");
 }

@@ -152,7 +152,7 @@ fn shows(browser: &Browser, words: &str, picture: &str) {
 }
 
 /// Requires a login first, because a browser on the board itself would otherwise not be asked to sign in.
-fn sign_in(browser: &Browser, peer: &mut Peer, place: &str) {
+pub(super) fn sign_in(browser: &Browser, peer: &mut Peer, place: &str) {
     peer.stop();
     peer.edit(|config| config["api"]["restapi"]["require_login"] = true.into());
     peer.start(&["daemon"]);

@@ -10,9 +10,9 @@ use bytes::{Buf as _, Bytes};
 use cid::Cid;
 use hyper::Method;
 use pinfold_base::types::ErrorBody;
+use pinfold_cluster::PinPast;
 use pinfold_ipfs::car::SalvageReader;
 use pinfold_state::PinMode;
-use std::collections::HashSet;
 use std::io::{self, Read};
 
 /// An archive streamed from the peer. A failure reads as end of file; see [`Download::refusal`].
@@ -88,19 +88,11 @@ impl BlockSource for Client {
         }
     }
 
-    fn never_fetched(&self, pins: &[Cid]) -> Outcome<HashSet<Cid>> {
+    fn pasts(&self, pins: &[Cid]) -> Outcome<Vec<PinPast>> {
         match self.call_with(&Method::POST, "/backup/unfetched", &pins.iter().map(Cid::to_string).collect()) {
             // An older board lacks the route. Without an answer, the pins count as unavailable.
-            Err(Failure::Api(_)) => Ok(HashSet::new()),
-            answer => {
-                let answer = answer?.unwrap_or_default();
-                Ok(answer
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|cid| cid.as_str()?.parse().ok())
-                    .collect())
-            }
+            Err(Failure::Api(_)) => Ok(Vec::new()),
+            answer => Ok(serde_json::from_value(answer?.unwrap_or_default()).unwrap_or_default()),
         }
     }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_cluster::backup::MAX_BLOCKS;
+use pinfold_cluster::PinPast;
 use pinfold_ipfs::car::{key, stored_links};
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::Block;
@@ -41,8 +42,8 @@ pub trait BlockSource {
     /// All available blocks of a pin. A [`Failure::Api`] says why some are missing, and affects no other pin.
     fn pin(&self, cid: Cid, mode: PinMode) -> Blocks<'_>;
 
-    /// Those of these pins of which the cluster knows that it has never had all the content.
-    fn never_fetched(&self, pins: &[Cid]) -> Outcome<HashSet<Cid>>;
+    /// For each of these pins, whether the cluster has ever had it. Empty if the source cannot tell.
+    fn pasts(&self, pins: &[Cid]) -> Outcome<Vec<PinPast>>;
 }
 
 enum Task {

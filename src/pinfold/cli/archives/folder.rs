@@ -85,7 +85,12 @@ impl FolderContent<'_> {
             pin_files.add(self.pinnable(covered)?)?;
         }
         if !is_complete {
-            self.copy_parts(list, &mut fetcher, &mut copied, LackingPins::new(source, &progress))?;
+            self.copy_parts(
+                list,
+                &mut fetcher,
+                &mut copied,
+                LackingPins::new(source, self.never_fetched_before()?, &progress),
+            )?;
         }
         self.store.commit()?;
         pin_files.remove_others()?;
@@ -95,6 +100,15 @@ impl FolderContent<'_> {
             copied.affected_files = self.audit.survey.findings.name_affected(list, |_| true)?;
         }
         Ok(copied)
+    }
+
+    /// What the newest backup with content records, which may be that of a lost cluster.
+    fn never_fetched_before(&self) -> Result<CidSet> {
+        let lists = Vec::from_iter(BackupRotation::of(self.folder)?.all());
+        let mut manifests = lists.iter().rev().filter_map(|list| Manifest::of_list(list));
+        // A run with a board switched off could prove nothing.
+        let telling = manifests.find(|manifest| manifest.is_complete() || !manifest.never_fetched.is_empty());
+        Ok(telling.map(|manifest| manifest.never_fetched).unwrap_or_default())
     }
 
     /// The pins whose content the folder has, and the others.
@@ -169,8 +183,8 @@ impl FolderContent<'_> {
     }
 
     /// Examines a backup. This run then frees none of its blocks.
-    pub fn is_damaged(&mut self, number: u64) -> bool {
-        self.audit.condition(&self.store, number).is_damaged()
+    pub fn condition(&mut self, number: u64) -> &BackupCondition {
+        self.audit.condition(&self.store, number)
     }
 
     pub fn note_new_manifest(&mut self, number: u64) {

@@ -2,23 +2,27 @@
 //! backup, and the unavailable ones.
 
 use super::{BlockSource, CopySummary};
+use crate::cli::backup::cid_set::CidSet;
 use crate::cli::backup::list::ListedContent;
 use crate::cli::failure::Outcome;
 use crate::cli::progress::Progress;
 use crate::cli::text::plain;
 use pinfold_cluster::backup::MAX_BLOCKS;
+use pinfold_cluster::PinPast;
 use std::io::{self, Write as _};
 
 pub(super) struct LackingPins<'a> {
     source: &'a dyn BlockSource,
+    /// The pins that an earlier backup has recorded as never fetched.
+    earlier: CidSet,
     progress: &'a Progress,
     /// The pins that the cluster has not been asked about yet, each with the reason why it is lacking.
     waiting: Vec<(ListedContent, String)>,
 }
 
 impl<'a> LackingPins<'a> {
-    pub fn new(source: &'a dyn BlockSource, progress: &'a Progress) -> LackingPins<'a> {
-        LackingPins { source, progress, waiting: Vec::new() }
+    pub fn new(source: &'a dyn BlockSource, earlier: CidSet, progress: &'a Progress) -> LackingPins<'a> {
+        LackingPins { source, earlier, progress, waiting: Vec::new() }
     }
 
     /// Adds a pin that lacks `missing` blocks.
@@ -42,10 +46,16 @@ impl<'a> LackingPins<'a> {
         if self.waiting.is_empty() {
             return Ok(());
         }
-        let never_fetched =
-            self.source.never_fetched(&Vec::from_iter(self.waiting.iter().map(|(pin, _)| pin.cid)))?;
+        let mut pasts =
+            self.source.pasts(&Vec::from_iter(self.waiting.iter().map(|(pin, _)| pin.cid)))?.into_iter();
         for (pin, why) in self.waiting.drain(..) {
-            if !(never_fetched.contains(&pin.cid) && copied.never_fetched.try_insert(&pin.cid.to_bytes())) {
+            let cid = pin.cid.to_bytes();
+            let was_never_fetched = match pasts.next() {
+                Some(PinPast::NeverFetched) => true,
+                Some(PinPast::NeverOnTheseBoards) => self.earlier.contains(&cid),
+                Some(PinPast::Unknown) | None => false,
+            };
+            if !(was_never_fetched && copied.never_fetched.try_insert(&cid)) {
                 copied.unavailable += 1;
                 self.progress.print(|| {
                     writeln!(io::stderr(), "not in the backup: {}: {}", pin.label(), plain(&why))

@@ -4,6 +4,7 @@ use super::download::Download;
 use super::lacking::LackingPins;
 use super::{ArchiveName, CopySummary, FOLDER};
 use crate::cli::backup::checked::VerifiedSource;
+use crate::cli::backup::cid_set::CidSet;
 use crate::cli::backup::damage::DamageReport;
 use crate::cli::backup::list::{pins, ListedContent};
 use crate::cli::backup::pack::{self, Pack, PackedPin};
@@ -81,7 +82,7 @@ pub fn into_stream(client: &Client, list: &File, tar: &mut TarTarget) -> Outcome
     let mut copied = CopySummary::default();
     let mut findings = DamageReport::default();
     let mut pack = Pack::default();
-    let mut lacking = LackingPins::new(client, &progress);
+    let mut lacking = LackingPins::new(client, CidSet::default(), &progress);
     for pin in pins(list) {
         let pin = pin?;
         let mut download = Download::of_pin(client, pin.cid, pin.mode, progress.counter());

@@ -11,6 +11,7 @@ use crate::cli::backup::manifest::{sha256, BackupPart};
 use crate::cli::backup::retention::Keep;
 use crate::cli::backup::snapshot::FetchedSnapshot;
 use crate::cli::failure::{Failure, Outcome};
+use pinfold_cluster::PinPast;
 use pinfold_ipfs::car::{self, SalvageReader};
 use pinfold_ipfs::ipld::{self, Value};
 use pinfold_ipfs::unixfs::hash::{cid_of, DAG_CBOR, RAW};
@@ -43,8 +44,11 @@ impl BlockSource for Fixture {
         Ok((!self.is_older_board).then(|| self.send(cids.to_vec())))
     }
 
-    fn never_fetched(&self, _: &[Cid]) -> Outcome<HashSet<Cid>> {
-        Ok(self.dead.clone())
+    fn pasts(&self, pins: &[Cid]) -> Outcome<Vec<PinPast>> {
+        Ok(pins
+            .iter()
+            .map(|pin| if self.dead.contains(pin) { PinPast::NeverFetched } else { PinPast::Unknown })
+            .collect())
     }
 
     fn pin(&self, cid: Cid, _: PinMode) -> Blocks<'_> {

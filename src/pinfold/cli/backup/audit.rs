@@ -8,11 +8,12 @@ use crate::cli::archives::store::ArchiveStore;
 use crate::cli::archives::survey::Survey;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup;
 use pinfold_base::text::counted;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, Write as _};
 use std::path::Path;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -32,7 +33,7 @@ pub enum BackupState {
 pub struct BackupCondition {
     #[serde(skip)]
     pub number: u64,
-    list: String,
+    pub list: String,
     pub state: BackupState,
     /// What is damaged.
     reason: Option<String>,
@@ -158,10 +159,7 @@ fn missing(part: BackupPart, number: u64) -> Error {
 /// `None` if the file does not exist.
 pub fn open(folder: &Path, part: BackupPart, number: u64) -> Result<Option<File>> {
     let path = folder.join(part.name(number));
-    match File::open(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some).context(format!("reading {}", path.display())),
-    }
+    lookup::if_present(File::open(&path)).context(format!("reading {}", path.display()))
 }
 
 fn open_intact(folder: &Path, manifest: &Manifest, part: BackupPart, number: u64) -> Result<File> {

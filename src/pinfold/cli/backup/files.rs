@@ -9,6 +9,7 @@ use crate::cli::archives::store::remove;
 use crate::cli::archives::{each_name, FOLDER};
 use pinfold_base::durable::{folder_of, sync_folder};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::lookup;
 use pinfold_state::transfer::BackupRotation;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -89,7 +90,7 @@ pub fn drop_by_name(folder: &Path, name: &str) -> Result<PathBuf> {
     let is_in_folder = !name.contains('/')
         || matches!((folder_of(given).canonicalize(), folder.canonicalize()), (Ok(named), Ok(own)) if named == own);
     match BackupPart::number_of_list(given).filter(|_| is_in_folder) {
-        Some(number) if folder.try_exists()? && BackupFiles::of(folder)?.is_backup(number) => {
+        Some(number) if lookup::exists(folder)? && BackupFiles::of(folder)?.is_backup(number) => {
             drop_backup(folder, number)
         }
         _ => Err(Error::not_found(format!(

@@ -13,11 +13,13 @@ use super::manifest::{
 use super::retention::{spared, surplus, BackupOwner, Keep};
 use super::snapshot::FetchedSnapshot;
 use super::space::DiskReserve;
+use crate::cli::archives::lock::FolderLock;
 use crate::cli::archives::store::remove;
 use crate::cli::archives::{self, BlockSource, CopySummary, FolderContent};
 use crate::cli::failure::{Failure, Outcome};
 use pinfold_base::durable::{write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::lookup;
 use pinfold_cluster::backup::SavedSecrets;
 use pinfold_state::transfer::BackupRotation;
 use std::cell::RefCell;
@@ -100,9 +102,9 @@ impl<'a> FolderBackup<'a> {
         }
         let latest = self.store(self.fetched.manifest.clone())?;
         let mut content = None;
-        self.rotate(1, |number| match &mut content {
-            None => Ok(content.insert(FolderContent::for_reading(self.dir)?).is_damaged(number)),
-            Some(content) => Ok(content.is_damaged(number)),
+        self.rotate(|number| match &mut content {
+            None => Ok(content.insert(FolderContent::for_reading(self.dir)?).condition(number).is_damaged()),
+            Some(content) => Ok(content.condition(number).is_damaged()),
         })?;
         Ok(latest)
     }
@@ -169,7 +171,7 @@ impl<'a> FolderBackup<'a> {
                 let is_no_worse =
                     saved.content != ContentCoverage::Saved || manifest.unavailable <= saved.unavailable;
                 let text = manifest.encode()?;
-                if is_no_worse && text != saved.encode()? && !content.is_damaged(latest.number) {
+                if is_no_worse && text != saved.encode()? && !content.condition(latest.number).is_damaged() {
                     write_private(&self.dir.join(BackupPart::Manifest.name(latest.number)), &text)?;
                     content.note_new_manifest(latest.number);
                     *saved = manifest;
@@ -184,7 +186,7 @@ impl<'a> FolderBackup<'a> {
             let mut manifest = self.fetched.manifest.clone();
             content.describe(self.list(), &copied, &mut manifest)?;
             let latest = self.store(manifest)?;
-            self.rotate(1, |number| Ok(content.is_damaged(number)))?;
+            self.rotate(|number| Ok(content.condition(number).is_damaged()))?;
             (latest, copied)
         };
         remove(&self.unfinished_list())?;
@@ -204,8 +206,14 @@ impl<'a> FolderBackup<'a> {
         remove_strays(self.dir)?;
         let mut content = FolderContent::open(self.dir)?;
         if self.fetched.manifest.pins > 0 {
-            self.rotate(0, |number| Ok(content.is_damaged(number)))?;
             self.drop_those_without_list()?;
+            let going = self.plan_rotation(0, |number| Ok(content.condition(number).is_damaged()))?;
+            let mut staying =
+                BackupFiles::of(self.dir)?.numbers().into_iter().filter(|number| !going.contains(number));
+            // Backups are dropped early only if that frees their space.
+            if !staying.any(|number| content.condition(number).blocks_pruning) {
+                going.into_iter().try_for_each(|number| self.drop_one(number))?;
+            }
         }
         // The marks may not fit before space is freed, and the next attempt writes them again.
         let _ = self.record_conditions(&mut content);
@@ -228,9 +236,17 @@ impl<'a> FolderBackup<'a> {
         drop_backup(self.dir, number).map(|list| self.dropped.borrow_mut().push(list))
     }
 
-    /// Drops the backups that go, now that `added` are new. Before one with content goes, those that stay are
+    fn rotate(&self, is_damaged: impl FnMut(u64) -> Result<bool>) -> Result<()> {
+        self.plan_rotation(1, is_damaged)?.into_iter().try_for_each(|number| self.drop_one(number))
+    }
+
+    /// The backups that go, now that `added` are new. Before one with content goes, those that stay are
     /// examined, and each damaged one changes the plan.
-    fn rotate(&self, added: usize, mut is_damaged: impl FnMut(u64) -> Result<bool>) -> Result<()> {
+    fn plan_rotation(
+        &self,
+        added: usize,
+        mut is_damaged: impl FnMut(u64) -> Result<bool>,
+    ) -> Result<Vec<u64>> {
         let mut backups = inventory::backups_in(self.dir, &self.fetched.manifest.snapshot)?;
         backups.iter_mut().for_each(|backup| backup.is_damaged = false);
         loop {
@@ -244,7 +260,7 @@ impl<'a> FolderBackup<'a> {
                 is_settled &= !backup.is_damaged;
             }
             if is_settled {
-                return numbers.into_iter().try_for_each(|number| self.drop_one(number));
+                return Ok(numbers);
             }
         }
     }
@@ -295,10 +311,12 @@ impl<'a> FolderBackup<'a> {
     }
 
     fn store(&self, manifest: Manifest) -> Result<LatestBackup> {
+        let _lock = FolderLock::for_numbering(self.dir)?;
         let number = self.next_number()?;
+        let list = self.dir.join(BackupPart::List.name(number));
         // What an interrupted backup left under this number must not become part of this one.
         remove_strays(self.dir)?;
-        let added = write_private_with(&self.dir.join(BackupPart::List.name(number)), |out| {
+        let added = write_private_with(&list, |out| {
             self.copy(BackupPart::List, out)?;
             for part in self.fetched.files.keys().filter(|part| **part != BackupPart::List) {
                 write_private_with(&self.dir.join(part.name(number)), |out| self.copy(*part, out))?;
@@ -306,7 +324,10 @@ impl<'a> FolderBackup<'a> {
             write_private(&self.dir.join(BackupPart::Manifest.name(number)), &manifest.encode()?)
         });
         // Without the temporary list, the manifest would pass for a backup that has lost its list.
-        added.inspect_err(|_| drop(drop_backup(self.dir, number)))?;
+        if added.is_err() && lookup::exists(&list) == Ok(false) {
+            let _ = drop_backup(self.dir, number);
+        }
+        added?;
         Ok(LatestBackup { number, manifest: Some(manifest), not_saved: None })
     }
 }

@@ -6,7 +6,7 @@ use crate::cli::archives::ownership::make_subfolder;
 use crate::cli::archives::store::{remove, INDEX};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::Result;
-use std::io::ErrorKind;
+use pinfold_base::lookup;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Copy)]
@@ -28,13 +28,13 @@ impl BackupMark {
 
     /// A mark that cannot be looked up counts as set, so that no report is better than the truth.
     pub fn is_on(self, folder: &Path, number: u64) -> bool {
-        !self.path(folder, number).symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        lookup::is_taken(&self.path(folder, number)) != Ok(false)
     }
 
     /// Writes only if that changes something, since the folder may be read-only.
     pub fn set(self, folder: &Path, number: u64, is_wanted: bool) -> Result<()> {
         let path = self.path(folder, number);
-        if is_wanted && path.symlink_metadata().is_err() {
+        if is_wanted && !lookup::is_taken(&path)? {
             make_subfolder(&folder.join(INDEX))?;
             write_private(&path, &[])?;
         } else if !is_wanted && self.is_on(folder, number) {

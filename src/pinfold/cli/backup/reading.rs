@@ -14,6 +14,7 @@ use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::durable::folder_of;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::lookup;
 use pinfold_cluster::backup::SavedSecrets;
 use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
@@ -114,7 +115,7 @@ fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBac
     let mut saved = SavedBackup::of(files, number.unwrap_or_default())?;
     let place = folder.join(FOLDER);
     let mut names = Vec::new();
-    if place.try_exists().context(reading(&place))? {
+    if lookup::exists(&place)? {
         names = names_in(&place)?;
     } else {
         saved.lone_list = Some(list);

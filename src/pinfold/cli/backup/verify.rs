@@ -1,7 +1,7 @@
 //! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It
 //! only marks what is damaged, so that the next backup repairs it and the page shows it.
 
-use super::audit::{BackupCondition, FolderAudit};
+use super::audit::{BackupCondition, BackupState, FolderAudit};
 use super::checked::VerifiedSource;
 use super::damage::DamageReport;
 use super::list::{pins, PinList};
@@ -82,18 +82,25 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
         bytes: 0,
     };
     let saved = reading::read(from, &mut checking);
+    // If the newest backup cannot be read, the state of the others matters all the more.
+    if let Some(scope) = scope.as_ref().filter(|_| checking.conditions.is_none()) {
+        let mut store = ArchiveStore::for_reading(scope.folder)?;
+        if scope.only.is_none() {
+            checking.check_archives(&mut store)?;
+        }
+        checking.conditions = Some(scope.examine(&mut FolderAudit::default(), &store)?);
+    }
     let BackupVerifier { progress, findings, damaged, mut unmarked, bytes, conditions, .. } = checking;
     drop(progress);
-    // If the newest backup cannot be read, the state of the others matters all the more.
-    let mut backups = Vec::new();
+    let backups = conditions.unwrap_or_default();
     if let Some(scope) = &scope {
-        let examine =
-            || scope.examine(&mut FolderAudit::default(), &ArchiveStore::for_reading(scope.folder)?);
-        backups = conditions.map_or_else(examine, Ok)?;
         for backup in &backups {
             backup.tell(scope.folder)?;
             unmarked = unmarked.or(backup.record(scope.folder).err().filter(|_| backup.is_damaged()));
         }
+    }
+    for backup in backups.iter().rev().skip(1).filter(|backup| backup.state == BackupState::Unknown) {
+        writeln!(io::stderr(), "{} was not checked: name it instead of the folder", backup.list)?;
     }
     let mut saved = saved?;
     let mut lost = 0;
@@ -132,21 +139,36 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
             "left_out": left_out,
             "backups": backups,
         }))?,
-        Encoding::Text if has_problems => out.text(&format!(
-            "the backup is not whole ({lost} of {count} pins lack content): back up again to mend it\n"
+        Encoding::Text if lost > 0 || has_problems && damaged_backups == 0 => out.text(&format!(
+            "the backup is not whole ({lost} of {count} pins lack content): back up again to mend it, if the cluster still has those pins\n"
         ))?,
         Encoding::Text if !is_whole => out.text(&format!(
             "{damaged_backups} of {} cannot be restored in full\n",
             counted(backups.len(), "backup")
         ))?,
         Encoding::Text if saved.has_content() => out.text(&format!(
-            "the backup is whole: {count} pins with their content ({})\n",
+            "the backup is whole: {} pins with their content ({})\n",
+count.saturating_sub(saved.manifest.as_ref().map_or(0, |manifest| manifest.never_fetched.count())),
             humanize::bytes(bytes)
         ))?,
         Encoding::Text => out.text(&format!("the backup is whole: {count} pins, without their content\n"))?,
     }
     out.flush()?;
     is_whole.then_some(()).ok_or(Failure::Found)
+}
+
+impl BackupVerifier<'_> {
+    fn check_archives(&mut self, store: &mut ArchiveStore) -> Result<()> {
+        self.progress.set_total(self.bytes + store.size());
+        for archive in Vec::from_iter(store.index.archives().keys().copied()) {
+            store.check(archive, &self.progress.counter())?;
+        }
+        // Damage that a backup has already worked around shows in the backups that it affects.
+        let new_damage = || store.damaged().filter(|archive| !store.known_damage.contains(archive));
+        self.damaged.extend(new_damage().map(|archive| archive.to_string()));
+        self.unmarked = new_damage().try_for_each(|archive| store.distrust(archive)).err();
+        Ok(())
+    }
 }
 
 impl BackupVisitor for BackupVerifier<'_> {
@@ -184,14 +206,7 @@ impl BackupVisitor for BackupVerifier<'_> {
     }
 
     fn shared_archives(&mut self, list: &PinList, store: &mut ArchiveStore) -> Outcome {
-        self.progress.set_total(self.bytes + store.size());
-        for archive in Vec::from_iter(store.index.archives().keys().copied()) {
-            store.check(archive, &self.progress.counter())?;
-        }
-        // Damage that a backup has already worked around shows in the backups that it affects.
-        let new_damage = || store.damaged().filter(|archive| !store.known_damage.contains(archive));
-        self.damaged.extend(new_damage().map(|archive| archive.to_string()));
-        self.unmarked = new_damage().try_for_each(|archive| store.distrust(archive)).err();
+        self.check_archives(store)?;
         let mut audit = FolderAudit::default();
         audit.survey.findings = std::mem::take(&mut self.findings);
         audit.survey.examine_list(&store.index, &list.file)?;

@@ -1,8 +1,8 @@
 //! The mode and time of a downloaded file.
 
+use crate::cli::private_output;
 use cid::Cid;
 use rustix::fs::{utimensat, AtFlags, Timespec, Timestamps, CWD, UTIME_OMIT};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::{fs, io};
 
@@ -64,7 +64,7 @@ impl FileAttributes {
     /// Must not be called on a symbolic link.
     pub(super) fn apply(self, path: &Path) -> io::Result<()> {
         if let Some(mode) = self.mode {
-            unless_unsupported(fs::set_permissions(path, fs::Permissions::from_mode(mode)))?;
+            unless_unsupported(fs::set_permissions(path, private_output::permissions(mode)))?;
         }
         self.apply_time(path)
     }

@@ -70,6 +70,10 @@ impl BackupRunner for ChildRunner {
         backup_listing::findings(&self.0.open_marked(folder, marker)?.handle(), own_ids)
     }
 
+    fn drop_backup(&self, folder: &str, marker: u64, number: u64) -> Result<()> {
+        backup_listing::drop_one(&self.0.open_marked(folder, marker)?.handle(), number)
+    }
+
     fn check_marker(&self, folder: &str, marker: u64) -> Result<()> {
         self.0.open_marked(folder, marker).map(drop)
     }

@@ -91,7 +91,7 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
     if output.status.code() == Some(Kind::Full.exit_code().into()) {
         return Err(Error::full(format!(
             "the disk of {:?} is full: free some space, keep fewer backups, or use a larger one; another cluster's backups and \
-             the last good one stay until `pinfold backup --drop` removes them",
+             the last good one stay until `pinfold backup --drop` removes them, and a damaged one stops all freeing",
             folder.path
         )));
     }
@@ -105,7 +105,7 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
     if unavailable > 0 {
         let disk = if damaged > 0 { "; also check the backup disk, which had damaged archives" } else { "" };
         return Err(Error::unavailable(format!(
-            "it has all but {} with {}, which no board could provide: start the boards that are off, or remove what is lost{disk}",
+            "it has all but {} with {}, which no board could provide: start the boards that are off, or delete for good what is listed as lost{disk}",
             counted(unavailable, "pin"),
             counted(affected_files.len(), "file")
         )));

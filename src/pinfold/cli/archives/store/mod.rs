@@ -32,6 +32,7 @@ use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::durable::{sync_folder, write_private};
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::lookup::exists;
 use pinfold_base::spill;
 use pinfold_ipfs::unixfs::{hash, links_of};
 use pinfold_ipfs::{car, Block};
@@ -88,10 +89,6 @@ pub fn remove(path: &Path) -> Result<()> {
         }
         _ => Ok(()),
     }
-}
-
-fn exists(path: &Path) -> Result<bool> {
-    path.try_exists().context(format!("looking for {}", path.display()))
 }
 
 /// The archives that the names in a folder stand for, without `suffix`. Sorted.
