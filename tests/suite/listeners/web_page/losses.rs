@@ -63,6 +63,8 @@ fn a_cid_that_nobody_has_was_never_fetched() {
     cluster.peers[1].stop();
     becomes(json!([1, null]), || verdict(&cluster.peers[0]));
     cluster.peers[0].stop();
+    let log = cluster.peers[0].log();
+    testkit::assert_in_time!(!log.contains("a clean stop"), "the leader must close its stores: {log}");
     cluster.peers.iter_mut().for_each(|peer| peer.spawn(&["daemon"]));
     cluster.peers.iter_mut().for_each(Peer::wait_ready);
     becomes(json!([0, "private"]), || verdict(&cluster.peers[0]));
