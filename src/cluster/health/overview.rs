@@ -389,7 +389,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
     }
     for board in content.scrubs.iter().filter(|board| board.status.failing) {
         let what = format!(
-            "{} keeps finding damaged blocks, {} so far: replace its card or disk",
+            "{} keeps finding damaged blocks, {} so far: replace its card or disk, unless a cable was loose",
             board.peername, board.status.damaged
         );
         add(ProblemKind::Disk, &board.peer, what, "doctor");

@@ -6,6 +6,7 @@
 
 use super::node::{Exchange, FetchSession as _};
 use super::public_source::FallbackSession;
+use crate::unixfs::may_link;
 use bytes::Bytes;
 use cid::Cid;
 use futures::future::{abortable, AbortHandle, Abortable, BoxFuture};
@@ -131,6 +132,11 @@ impl<'a> FetchWindow<'a> {
         }
         self.has_passed_over |= has_room;
         has_room
+    }
+
+    /// Whether a block that nobody seems to have may link to others.
+    pub fn may_hide_blocks(&self) -> bool {
+        self.requests.iter().any(|request| request.is_doubtful && may_link(&request.cid))
     }
 
     /// Whether a walk that has ended must begin again, for the blocks that were passed over.

@@ -368,6 +368,8 @@ impl Node {
         let mut window = FetchWindow::new(session, &*self.exchange, self.timeout);
         let mut arrived: Vec<(Cid, Bytes)> = Vec::new();
         let mut writing: Option<BoxFuture<'_, Result<()>>> = None;
+        let first_files = || self.wanted().map(|wanted| (wanted, None));
+        let mut next_files = first_files();
         loop {
             // Check on every pass: a slow holder learns of the pin before the end of the upload reaches it.
             if walk.may_skip(&root) {
@@ -380,6 +382,7 @@ impl Node {
             let unwritten: usize = arrived.iter().map(|(_, block)| block.len()).sum();
             if !walk.waits() && writing.is_none() && window.begin_next_pass() {
                 walk.restart(root);
+                next_files = first_files();
             }
             let began = Instant::now();
             if walk.waits() && window.free_places() > 0 && unwritten < MAX_UNWRITTEN_BYTES {
@@ -396,6 +399,14 @@ impl Node {
                 continue;
             }
             if window.review(walk.waits()) {
+                continue;
+            }
+            // The file tree knows the files that a lost folder block has cut off.
+            if let Some((wanted, page)) = next_files.take_if(|_| !walk.waits() && window.may_hide_blocks()) {
+                let tree = wanted.clone();
+                let listed = runtime::unblock(move || tree.files(&root, page)).await?;
+                listed.files.into_iter().for_each(|file| walk.begin(file));
+                next_files = listed.next.map(|page| (wanted, Some(page)));
                 continue;
             }
             let next = match &mut writing {

@@ -211,7 +211,8 @@ impl Node {
 
     async fn keep_searching(&self) {
         let losses = self.store.losses();
-        let is_needed = || losses.count() > 0 || losses.is_search_due() && self.reporter.is_connected();
+        // Without a listener, the node has not been told what the cluster keeps either.
+        let is_needed = || (losses.count() > 0 || losses.is_search_due()) && self.reporter.is_connected();
         loop {
             losses.suspect.wait().await;
             while is_needed() {

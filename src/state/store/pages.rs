@@ -223,10 +223,19 @@ pub fn verify(file: &Path) -> Result<()> {
         return Ok(());
     }
     // A disk that does not answer says nothing about the file.
-    File::open(file).and_then(|mut opened| std::io::copy(&mut opened, &mut std::io::sink())).map_err(|error| {
-        Error::io(here(format!("the database {} cannot be read ({error}): check the disk; if that lasts, `pinfold state check` says what to do", file.display())))
-    })?;
+    let unreadable = |why: String| {
+        let file = file.display();
+        Error::io(here(format!(
+            "the database {file} cannot be read ({why}): check the disk; if that lasts, `pinfold state check` says \
+             what to do"
+        )))
+    };
+    let read = File::open(file).and_then(|mut opened| std::io::copy(&mut opened, &mut std::io::sink()));
+    read.map_err(|error| unreadable(error.to_string()))?;
     let Some(fault) = first_fault() else { return Ok(()) };
+    if fault.ends_with(&std::io::Error::from(rustix::io::Errno::IO).to_string()) {
+        return Err(unreadable(fault));
+    }
     Err(Error::corrupt(here(format!(
         "the database {} is damaged: {fault}; `pinfold state check` says what to do",
         file.display()

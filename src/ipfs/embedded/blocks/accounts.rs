@@ -83,4 +83,14 @@ impl Shared {
             self.tables.segments.get(txn, &number.to_be_bytes()).map_err(lmdb("reading the segments"))?;
         Ok(row.map(SegmentUsage::from_bytes).transpose()?.unwrap_or_default())
     }
+
+    pub(super) fn has_account(&self, number: u32) -> Result<bool> {
+        let txn = self.tables.read()?;
+        Ok(self
+            .tables
+            .segments
+            .get(&txn, &number.to_be_bytes())
+            .map_err(lmdb("reading the segments"))?
+            .is_some())
+    }
 }

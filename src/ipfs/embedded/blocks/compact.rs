@@ -233,7 +233,10 @@ impl Shared {
     fn victims(&self, policy: CopyPolicy) -> Result<Vec<SparseSegment>> {
         let mut victims = Vec::new();
         for (number, account) in self.accounts()? {
-            let length = self.folder.size_of(&name_of(number))?.unwrap_or(0);
+            let length = match self.folder.size_of(&name_of(number)) {
+                Err(_) if self.has_bad_inode(number) => continue,
+                length => length?.unwrap_or(0),
+            };
             let victim = SparseSegment { number, account, length };
             if victim.is_mostly_dead()
                 || victim.has_new_garbage()

@@ -72,8 +72,13 @@ impl DirHandle {
 
     /// The length of a file, or `None` if it is missing.
     pub(super) fn size_of(&self, name: &str) -> Result<Option<u64>> {
+        Ok(self.stat(name)?.map(|stat| stat.st_size.unsigned_abs()))
+    }
+
+    /// `None` if the file is missing.
+    pub(super) fn stat(&self, name: &str) -> Result<Option<rustix::fs::Stat>> {
         match rustix::fs::statat(&self.dir, name, AtFlags::empty()) {
-            Ok(stat) => Ok(Some(stat.st_size.unsigned_abs())),
+            Ok(stat) => Ok(Some(stat)),
             Err(Errno::NOENT) => Ok(None),
             Err(error) => {
                 Err(Error::from_io(format!("looking at {}", self.shown(name).display()), &error.into()))

@@ -43,6 +43,10 @@ impl LossRecord {
         LossRecord { leaf, location: Some(location.to_bytes()) }
     }
 
+    pub(super) fn is_at(&self, location: BlockLocation) -> bool {
+        self.location == Some(location.to_bytes())
+    }
+
     pub(super) fn encode(self) -> Vec<u8> {
         record::encode(FORMAT, &self)
     }

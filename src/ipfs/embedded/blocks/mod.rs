@@ -689,6 +689,7 @@ impl Shared {
         let segment = match self.segment(at.segment) {
             // Unless compaction has just moved the block, somebody has deleted the file.
             Err(_) if self.lacks_file(at.segment) => return Ok(ReadOutcome::Unreadable),
+            Err(_) if self.has_bad_inode(at.segment) => return Ok(ReadOutcome::Unreadable),
             segment => segment?,
         };
         match segment.read(hash, at) {
@@ -715,6 +716,17 @@ impl Shared {
     fn lacks_file(&self, number: u32) -> bool {
         let file = self.folder.file(&segment::name_of(number), OFlags::RDONLY);
         file.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+            && self.folder.is_still_there().unwrap_or(false)
+    }
+
+    /// Whether the file system cannot open a block file, in a folder that is still there. A damaged inode may
+    /// also look like a deleted file, a link or a device.
+    fn has_bad_inode(&self, number: u32) -> bool {
+        let is_bad = |error: std::io::Error| {
+            is_bad_medium(&error)
+                || matches!(Errno::from_io_error(&error), Some(Errno::STALE | Errno::LOOP | Errno::NXIO))
+        };
+        self.folder.file(&segment::name_of(number), OFlags::RDONLY).is_err_and(is_bad)
             && self.folder.is_still_there().unwrap_or(false)
     }
 

@@ -69,7 +69,25 @@ impl Inventory {
         let total = files.len();
         for (done, number) in files.into_iter().enumerate() {
             shared.config.progress.advance(OpeningStep::CheckingFiles { done, total });
-            let length = folder.size_of(&name_of(number))?;
+            // One bad inode must not close the whole store. Reads will list its blocks as lost.
+            let is_bad = || {
+                number < mark.0
+                    && known.contains_key(&number)
+                    && damaged.get(&number) != Some(&UNREAD)
+                    && shared.has_bad_inode(number)
+            };
+            let length = match folder.size_of(&name_of(number)) {
+                Err(error) if is_bad() => {
+                    // An upper bound, since the true length is subtracted when the file goes.
+                    found.pass_over(
+                        number,
+                        shared.config.segment_size.max(START + known[&number].bytes),
+                        &error,
+                    );
+                    continue;
+                }
+                length => length?,
+            };
             let is_old = done + CHECKED_HEADERS < total && number < mark.0 && !damaged.contains_key(&number);
             let is_long_enough = |length: &u64| {
                 known.get(&number).is_some_and(|account| *length >= START + account.bytes.max(1))
@@ -82,7 +100,13 @@ impl Inventory {
             let segment = if deleted.get(&number).is_some_and(|then| length == Some(*then)) {
                 None
             } else {
-                Segment::open(folder, number)?
+                match Segment::open(folder, number) {
+                    Err(error) if is_bad() => {
+                        found.pass_over(number, length.unwrap_or(0), &error);
+                        continue;
+                    }
+                    segment => segment?,
+                }
             };
             let Some(segment) = segment else {
                 log::info!("removing block file {number}, which has no blocks");
@@ -102,7 +126,7 @@ impl Inventory {
                     continue;
                 }
                 Some(_) => None,
-                None if !segment.has_header() => Some("has a damaged header"),
+                None if !segment.has_header() => Some("has an unreadable or damaged header"),
                 // The last record may lack its padding.
                 None if length.next_multiple_of(8) < expected || length < covered => Some("is too short"),
                 None if account.is_none() && number < mark.0 => {
@@ -123,6 +147,11 @@ impl Inventory {
             }
         }
         Ok(found)
+    }
+
+    fn pass_over(&mut self, number: u32, length: u64, error: &Error) {
+        log::error!("{error}: going on without it; check the disk and its file system");
+        self.lengths.insert(number, length);
     }
 
     fn suspect(&mut self, number: u32, fault: Option<&str>) {

@@ -184,7 +184,13 @@ impl Segment {
     /// Opens a segment for reading at known locations, which saves the seek to its header.
     pub(super) fn open_without_header(folder: &DirHandle, number: u32) -> Result<Segment> {
         let name = name_of(number);
-        let file = folder.file(&name, OFlags::RDWR);
+        let file = match folder.file(&name, OFlags::RDWR) {
+            // The kernel makes a file system read-only after an error, and its content must still be served.
+            Err(error) if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem => {
+                folder.file(&name, OFlags::RDONLY)
+            }
+            file => file,
+        };
         let file = file.context(format!("opening the block file {}", folder.shown(&name).display()))?;
         Ok(Segment { number, file, mark: None })
     }
@@ -321,8 +327,10 @@ impl Segment {
 
     /// Whether the file has been deleted, moved away or replaced since it was opened.
     pub(super) fn is_gone(&self, folder: &DirHandle) -> Result<bool> {
-        Ok(folder.size_of(&name_of(self.number))?.is_none()
-            || self.file.metadata().context(format_args!("block file {}", self.number))?.nlink() == 0)
+        let Some(named) = folder.stat(&name_of(self.number))? else { return Ok(true) };
+        let open = self.file.metadata().context(format_args!("block file {}", self.number))?;
+        // FUSE and network file systems may give one file several inode numbers, so those prove nothing alone.
+        Ok(open.nlink() == 0 || named.st_ino != open.ino() && named.st_size.unsigned_abs() != open.len())
     }
 
     pub(super) fn truncate(&self, len: u64) -> std::io::Result<()> {

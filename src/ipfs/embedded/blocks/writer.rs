@@ -7,6 +7,7 @@
 //! index never refers to bytes that a power cut could lose.
 
 mod maintenance;
+mod returned;
 
 use super::accounts::SegmentUsage;
 use super::compact::CopyPolicy;
@@ -71,10 +72,10 @@ pub(super) enum WriterOp {
     Forget { record: Record, loss: LossRecord },
     /// List blocks as lost, unless they are stored.
     Missing { hashes: Vec<Hash>, reply: Reply<()> },
-    /// Store lost blocks that have been read after all, even beyond the limits for new ones.
-    Restore { blocks: Vec<(Hash, Bytes)>, reply: Reply<()> },
+    /// Take back lost blocks that have been read after all.
+    Restore { blocks: Vec<(Record, Bytes)>, are_weak: bool, reply: Reply<()> },
     /// Index records that recovery could not read, unless their blocks are stored.
-    Found { records: Vec<Record>, reply: Reply<()> },
+    Found { records: Vec<Record>, examined: Option<MetaWrite>, reply: Reply<()> },
     /// Note that the pins have been searched for missing blocks.
     Searched { reply: Reply<()> },
     /// Clear the list of lost blocks, unless it has grown since `generation`.
@@ -141,6 +142,8 @@ pub(super) struct BlockWriter {
     sum: u64,
     /// The mark to commit while recovery is still scanning older segments.
     held_mark: Option<(u32, u64)>,
+    /// Segments in which blocks have returned since the last compaction began, so that its gaps may be outdated.
+    refilled: HashSet<u32>,
 }
 
 impl BlockWriter {
@@ -160,6 +163,7 @@ impl BlockWriter {
             failed: None,
             sum,
             held_mark: None,
+            refilled: HashSet::new(),
         }
     }
 
@@ -253,10 +257,10 @@ impl BlockWriter {
                     log::error!("removing a damaged block from the index: {error}");
                 }
             }
-            WriterOp::Restore { blocks, reply } => {
-                drop(reply.send(self.append(&blocks, 0, WritePurpose::Copies)))
+            WriterOp::Restore { blocks, are_weak, reply } => drop(reply.send(self.restore(blocks, are_weak))),
+            WriterOp::Found { records, examined, reply } => {
+                drop(reply.send(self.index_unread(&records, examined)))
             }
-            WriterOp::Found { records, reply } => drop(reply.send(self.index_unread(&records))),
             WriterOp::Searched { reply } => drop(reply.send(self.note_searched())),
             WriterOp::Recovered { reply } => drop(reply.send(self.note_recovered())),
             WriterOp::Roll { policy, reply } => drop(reply.send(self.roll_if_worth(policy))),

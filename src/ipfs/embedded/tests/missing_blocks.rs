@@ -100,6 +100,27 @@ fn a_pin_with_many_missing_blocks_still_times_out() {
 }
 
 #[test]
+fn a_pin_fetches_the_files_below_a_lost_folder_block() {
+    let bench = Bench::new();
+    let files = Vec::from_iter((0..3).map(|n| leaf(n).0));
+    bench.offer((0..3).map(leaf));
+    let node = Node::new(
+        bench.node.store.clone(),
+        Arc::new(PatientNeighbour(bench.neighbour.clone())),
+        Duration::from_secs(2),
+    );
+    node.set_wanted_content(Arc::new(List { files: files.clone(), ..List::default() }));
+    let attempts = async {
+        loop {
+            node.pin(PinTask::new(cid_of(1, DAG_CBOR, b"lost"), PinMode::Recursive), quiet())
+                .await
+                .unwrap_err();
+        }
+    };
+    block_on(Box::pin(or(attempts, until(|| files.iter().all(|file| bench.has(file))))));
+}
+
+#[test]
 fn lost_blocks_that_nobody_has_do_not_hold_up_the_repair_of_others() {
     let bench = Bench::new();
     let mut leaves = Vec::from_iter((0..200).map(leaf));

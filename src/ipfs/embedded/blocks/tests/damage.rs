@@ -321,6 +321,10 @@ fn a_block_file_that_could_not_be_read_through_is_neither_emptied_nor_deleted() 
     remove(&store, &blocks()).unwrap();
     block_on(store.punch_holes(1)).and(block_on(store.compact())).unwrap();
     assert!(content() == before);
+
+    store.shared.unread.lock().push_back((1, 16..u64::MAX));
+    block_on(store.reread(&drop)).unwrap();
+    assert!(!unreadable(&store).contains(&0) && store.shared.spared_in(1).unwrap().is_empty());
 }
 
 #[test]
@@ -356,6 +360,35 @@ fn blocks_whose_file_is_deleted_before_their_flush_are_not_acknowledged() {
     block_on(store.put(vec![block(1, 50)], Durability::Written)).unwrap();
     std::fs::remove_file(last_segment(folder.path())).unwrap();
     assert!(block_on(store.sync()).is_err() && store.fatal_error().is_some());
+}
+
+#[test]
+fn blocks_are_not_acknowledged_into_a_file_that_a_copy_has_replaced() {
+    let folder = memory_folder();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    let (path, aside) = (last_segment(folder.path()), folder.path().join("aside"));
+    std::fs::rename(&path, &aside).and_then(|()| std::fs::copy(&aside, &path)).unwrap();
+    assert!(put(&store, &[block(1, 50)]).is_err());
+}
+
+#[test]
+fn a_block_file_that_cannot_be_opened_costs_only_its_own_blocks_and_they_return_to_a_full_disk() {
+    let (folder, files) = closed_store();
+    let in_first = Vec::from_iter((0..files.len()).filter(|n| files[*n] == 1));
+    let store = testkit::unreadable::while_unreadable(&folder.path().join(segment::name_of(1)), || {
+        let store = BlockStore::open(StoreConfig { reserve: u64::MAX / 2, ..config(folder.path()) }).unwrap();
+        block_on(store.scrub_file(0, crate::embedded::Pace::Full)).and(block_on(store.compact())).unwrap();
+        assert_eq!((store.losses().count(), unreadable(&store)), (in_first.len() as u64, in_first));
+        store
+    });
+    assert_eq!((block_on(store.reread(&drop)), store.losses().count()), (Ok(true), 0));
+    // A compaction has taken their places for gaps in the meantime.
+    let gaps = Vec::from_iter(Some(4_096..60_000));
+    block_on(store.ask(|reply| WriterOp::Hollow { segment: 1, gaps, dead: 0, reply })).unwrap();
+    block_on(store.compact()).unwrap();
+    drop(store);
+    assert_eq!(surveyed_faults(folder.path()), [""; 0]);
+    assert_holds_exactly(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
 }
 
 #[test]

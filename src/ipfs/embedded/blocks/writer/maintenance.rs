@@ -90,18 +90,6 @@ impl BlockWriter {
         self.list_losses(&[number].into())
     }
 
-    pub(super) fn index_unread(&mut self, records: &[Record]) -> Result<()> {
-        self.usable()?;
-        for record in records {
-            self.shared.leases.lock().touch(&record.hash, 0);
-            if self.shared.find(&record.hash)?.is_none() {
-                self.enter(record, None)?;
-                self.commit_if_due()?;
-            }
-        }
-        Ok(())
-    }
-
     pub(super) fn note_searched(&mut self) -> Result<()> {
         if self.shared.note(SEARCH_DUE)?.is_some() {
             self.write_notes(&[(SEARCH_DUE.to_vec(), None)])?;
@@ -151,6 +139,7 @@ impl BlockWriter {
     pub(super) fn roll_if_worth(&mut self, policy: CopyPolicy) -> Result<u32> {
         self.usable()?;
         self.commit()?;
+        self.refilled.clear();
         let account = self.shared.account_in(&self.shared.tables.read()?, self.segment.number)?;
         if policy.is_worth_copying(&account, self.end) {
             match self.roll() {
@@ -183,6 +172,9 @@ impl BlockWriter {
     /// Punches holes over gaps in a segment, if the file system supports it. Returns the bytes freed.
     pub(super) fn punch_holes(&mut self, number: u32, gaps: &[Range<u64>], dead: u64) -> Result<u64> {
         self.usable()?;
+        if self.refilled.contains(&number) {
+            return Ok(0);
+        }
         // The gaps include lost blocks, which may be the only copies.
         let spared = self.shared.spared_in(number)?;
         let gaps = Vec::from_iter(gaps.iter().flat_map(|gap| without(gap, &spared)));
