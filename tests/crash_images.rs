@@ -203,7 +203,7 @@ fn an_archive_that_cannot_be_read_stays_until_it_is_replaced() {
 
 #[test]
 fn a_failed_call_costs_no_backup() {
-    fail_calls(images::backup_calls::back_up, 53);
+    fail_calls(images::backup_calls::back_up, 67);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn a_failed_call_makes_no_damaged_backup_pass_its_check() {
 
 #[test]
 fn a_restore_reports_a_failed_call_or_brings_everything_back() {
-    fail_calls(images::backup_calls::restore, 47);
+    fail_calls(images::backup_calls::restore, 71);
 }
 
 #[test]

@@ -134,6 +134,10 @@ impl<'a> FetchWindow<'a> {
         has_room
     }
 
+    pub fn requested(&self) -> Vec<Cid> {
+        self.requests.iter().map(|request| request.cid).collect()
+    }
+
     /// Whether a block that nobody seems to have may link to others.
     pub fn may_hide_blocks(&self) -> bool {
         self.requests.iter().any(|request| request.is_doubtful && may_link(&request.cid))

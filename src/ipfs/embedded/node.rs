@@ -369,7 +369,7 @@ impl Node {
         let mut arrived: Vec<(Cid, Bytes)> = Vec::new();
         let mut writing: Option<BoxFuture<'_, Result<()>>> = None;
         let first_files = || self.wanted().map(|wanted| (wanted, None));
-        let mut next_files = first_files();
+        let (mut next_files, mut may_have_returned) = (first_files(), false);
         loop {
             // Check on every pass: a slow holder learns of the pin before the end of the upload reaches it.
             if walk.may_skip(&root) {
@@ -386,6 +386,7 @@ impl Node {
             }
             let began = Instant::now();
             if walk.waits() && window.free_places() > 0 && unwritten < MAX_UNWRITTEN_BYTES {
+                may_have_returned |= self.store.losses().count() > 0 || self.store.has_unread_parts();
                 let (want, store) = (window.free_places(), self.store.clone());
                 let (walked, missing) = runtime::unblock(move || {
                     let missing = walk.advance(&store, Some(lease), want);
@@ -410,7 +411,14 @@ impl Node {
                 continue;
             }
             let next = match &mut writing {
-                None => runtime::timeout(window.pause(walk.waits()), "", window.next().map(Ok)).await,
+                None => {
+                    runtime::timeout(
+                        window.pause(walk.waits() || may_have_returned),
+                        "",
+                        window.next().map(Ok),
+                    )
+                    .await
+                }
                 Some(work) => {
                     let block = match future::select(pin!(window.next()), &mut *work).await {
                         Either::Left((Some(block), _)) => Some(block),
@@ -430,6 +438,9 @@ impl Node {
             match next {
                 Ok(None) => return Ok(walk.has_skipped()),
                 Ok(Some(block)) => arrived.push(block?),
+                Err(_) if std::mem::take(&mut may_have_returned) => {
+                    self.announce_stored(window.requested()).await
+                }
                 Err(_) => match window.overdue() {
                     Some(missing) => return Err(self.no_provider_error(session, &root, &missing)),
                     None => continue,

@@ -120,6 +120,14 @@ impl Node {
         }
     }
 
+    /// A block may return after a walk has missed it, but before anybody waits for it.
+    pub(super) async fn announce_stored(&self, requested: Vec<Cid>) {
+        let stored = self.blocking(|node| {
+            Vec::from_iter(requested.into_iter().filter(|cid| matches!(node.store.find(cid), Ok(Some(_)))))
+        });
+        self.exchange.notify(&stored.await);
+    }
+
     /// Wakes those who wait for these blocks. A want names a whole CID, whereas the list has only hashes.
     fn announce_return(&self, cids: &[Cid]) {
         for hash in cids.iter().map(Cid::hash) {

@@ -447,7 +447,7 @@ impl BlockWriter {
             if self.segment.is_gone(&self.shared.folder)? {
                 let name = name_of(self.segment.number);
                 return Err(self.fail(Error::io(format!(
-                    "the block file {name} was deleted while it was being written"
+                    "the block file {name} was deleted or replaced while it was being written"
                 ))));
             }
             self.flushed = self.end;

@@ -120,6 +120,44 @@ fn a_pin_fetches_the_files_below_a_lost_folder_block() {
     block_on(Box::pin(or(attempts, until(|| files.iter().all(|file| bench.has(file))))));
 }
 
+/// Stores a block just before the fetch begins to wait, and delivers it only when it is announced.
+#[derive(Clone)]
+struct LateWaiter(BlockStore, Arc<Mutex<Vec<Cid>>>);
+
+impl Exchange for LateWaiter {
+    fn session(&self) -> Box<dyn FetchSession> {
+        Box::new(self.clone())
+    }
+    fn notify(&self, cids: &[Cid]) {
+        self.1.lock().extend(cids);
+    }
+}
+
+#[async_trait]
+impl FetchSession for LateWaiter {
+    async fn fetch(&self, cid: Cid) -> Result<Bytes> {
+        let store = self.0.clone();
+        std::thread::spawn(move || block_on(store.put(vec![leaf(1)], Durability::Written)))
+            .join()
+            .unwrap()?;
+        until(|| self.1.lock().contains(&cid)).await;
+        Ok(leaf(1).1)
+    }
+}
+
+#[test]
+fn a_repair_notices_a_block_that_returned_just_after_it_was_missed() {
+    let (bench, cid) = (Bench::new(), leaf(1).0);
+    let store = &bench.node.store;
+    block_on(store.record_missing(&[cid])).unwrap();
+    let node = Node::new(
+        store.clone(),
+        Arc::new(LateWaiter(store.clone(), Arc::default())),
+        Duration::from_secs(600),
+    );
+    assert_eq!(block_on(node.repair(PinTask::new(cid, PinMode::Recursive), quiet())), Ok(()));
+}
+
 #[test]
 fn lost_blocks_that_nobody_has_do_not_hold_up_the_repair_of_others() {
     let bench = Bench::new();
