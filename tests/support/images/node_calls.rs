@@ -74,6 +74,10 @@ async fn open(folder: &Path) -> Result<EmbeddedNode> {
         EmbeddedConfig { pin_timeout: Duration::from_millis(20), ..EmbeddedConfig::new(folder, keys) };
     let node = EmbeddedNode::open_on(BlockStore::open(store)?, config).await?;
     node.set_wanted_content(Arc::new(KeptFiles));
+    // Only a node with a listener searches its pins in the background.
+    let (listener, reports) = async_channel::unbounded();
+    runtime::spawn(reports.count()).detach();
+    node.report_damage_to(listener);
     Ok(node)
 }
 
@@ -184,6 +188,8 @@ pub fn child() {
         let node = heal(None, &child.root, &acknowledged).await;
         let incident = node.blocks().incident().expect("readable").unwrap_or_default();
         assert!(!has("brief") || !incident.contains("index was damaged"), "one failure has cost a rebuild");
+        // An exit in the middle of a write would cut the trace short.
+        close(node).await;
     });
 }
 
