@@ -52,7 +52,7 @@ function noteLines({ never_fetched: unfetched, others }) {
   return [
     { key: "unfetched", count: unfetched, title: "Pins saved without their content", detail: "No board has ever fetched that content." },
     { key: "others", count: others, title: "Backups of another cluster", detail: "New backups do not replace them." },
-  ].filter(({ count }) => count).map(({ key, count, title, detail }) => ({ key, text: `${title}: ${number(count)}`, detail, actions: [] }));
+  ].filter(({ count }) => count).map(/** @returns {Line} */ ({ key, count, title, detail }) => ({ key, text: `${title}: ${number(count)}`, detail, actions: [] }));
 }
 
 /**
