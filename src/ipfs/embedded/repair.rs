@@ -128,6 +128,8 @@ impl Node {
         self.store.commit().await?;
         self.blocking(|node| node.store.verify_index()).await?;
         let generation = self.store.losses().generation();
+        // An unread part may hold the very block that links to a lost one.
+        let may_dismiss = !self.store.has_unread_parts();
         let mut walk = DagWalk::reading(ReadPolicy::Branches);
         let mut incomplete = 0;
         let mut pins = pins_in_disk_order(&self.store);
@@ -146,7 +148,11 @@ impl Node {
             }
         }
         let losses = self.store.losses();
-        if incomplete == 0 && losses.count() > 0 && self.lacks_unpinned_block().await == Ok(false) {
+        if may_dismiss
+            && incomplete == 0
+            && losses.count() > 0
+            && self.lacks_unpinned_block().await == Ok(false)
+        {
             self.store.dismiss_lost(generation).await?;
         }
         // If no missing block could be listed, only the next search will find those pins again.
@@ -192,7 +198,8 @@ impl Node {
                     missing => missing.unwrap_or_default(),
                 };
                 for cid in missing {
-                    if self.store.is_lost(&cid)? {
+                    // If it has returned since the walk missed it, the blocks below it may still be lost.
+                    if self.store.is_lost(&cid)? || self.store.find(&cid)?.is_some() {
                         return Ok(true);
                     }
                 }
