@@ -191,5 +191,7 @@ fn an_admin_drops_a_damaged_backup_on_the_page() {
     browser.click("Drop …");
     browser.click("Drop");
     becomes(false, || Path::new(&folder).join(list(1)).exists());
-    browser.wait("!document.body.innerText.includes('damaged')");
+    browser.wait("!/is damaged|damaged backup/.test(document.body.innerText)");
+    // The disk is still suspect.
+    browser.shows("body", "had 1 damaged archive");
 }
