@@ -48,8 +48,8 @@ impl Rest {
         let shows_progress = switch(call, "progress")?;
         self.audit_board(call, if is_stolen { "ban" } else { "remove" }, &peer).await;
         let progress = if is_stolen {
-            self.cluster.membership().peer_stolen(peer).await?;
-            let message = self.cluster.placement().lost_with(peer, &call.principal.viewer).await;
+            let removal = Box::pin(self.cluster.membership().peer_stolen(peer));
+            let message = self.cluster.placement().lost_by(removal, peer, &call.principal.viewer).await?;
             stream::iter([Ok(MoveProgress { done: true, message, ..MoveProgress::default() })]).boxed()
         } else if shows_progress {
             self.cluster.membership().peer_removal(peer, call.principal.viewer.clone())

@@ -72,8 +72,7 @@ impl MembershipService {
             return self.remove(peer).await.map(|()| done(String::new()));
         }
         let Some(drained) = self.drain_if_alive(peer).await? else {
-            self.remove(peer).await?;
-            return Ok(done(self.placement.lost_with(peer, viewer).await));
+            return self.placement.lost_by(Box::pin(self.remove(peer)), peer, viewer).await.map(done);
         };
         let updates = self.start_removal(peer, drained).await;
         loop {

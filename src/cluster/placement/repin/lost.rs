@@ -10,12 +10,17 @@ use pinfold_allocator::repin::CopyState;
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::spill::FingerprintSet;
 use pinfold_base::text::counted;
 use pinfold_state::tree::{Viewer, ROOT};
 use serde::{Deserialize, Serialize};
+use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the search may take. The leader starts to take the peer out of the allocations soon after.
+/// How long the removal of a stolen board may wait for the list of its pins.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the other boards are asked for their copies.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 /// Most pins that are named.
 const MAX_NAMED: usize = 10;
@@ -24,6 +29,22 @@ const MAX_NAMED: usize = 10;
 struct LostContent {
     count: u64,
     names: Vec<String>,
+}
+
+impl LostContent {
+    fn describe(self, peer: PeerId, is_complete: bool) -> String {
+        let LostContent { count, names } = self;
+        if count == 0 {
+            let unfinished = "not all pins could be checked: `pinfold ls --lost` lists what has no copy left";
+            return if is_complete { String::new() } else { here(unfinished) };
+        }
+        let at_least = if is_complete { "" } else { "at least " };
+        let (pins, have) = (counted(count, "pin"), if count == 1 { "has" } else { "have" });
+        let what = format!("{at_least}{pins} of peer {peer} {have} no copy on the boards in reach");
+        log::error!(target: "cluster", "{what}");
+        let more = if count > names.len() as u64 { ", …" } else { "" };
+        format!("{what}: {}{more}. {}", names.join(", "), here("`pinfold ls --lost` lists the files"))
+    }
 }
 
 /// A board's part of a pin that no board in reach has whole. Collections spare it, so only removing the pin
@@ -57,30 +78,47 @@ impl PlacementService {
         Ok(Some(StrandedPart { peer: board.to_string(), cid: cid.to_string(), name, files_only }))
     }
 
-    /// A message naming the pins of a just-removed peer that no reachable board has; empty if there are none.
-    /// Paths that `viewer` may not see are left out.
-    pub async fn lost_with(&self, peer: PeerId, viewer: &Viewer) -> String {
+    /// Runs the `removal` of a peer that hands nothing over. Returns a message naming its pins that no
+    /// reachable board has; empty if there are none. Paths that `viewer` may not see are left out.
+    pub async fn lost_by(
+        &self,
+        removal: impl Future<Output = Result<()>>,
+        peer: PeerId,
+        viewer: &Viewer,
+    ) -> Result<String> {
+        // The leader takes a removed peer out of the allocations at any moment.
+        let mut held = FingerprintSet::default();
+        let listed =
+            runtime::timeout(LISTING_TIMEOUT, "the pin list", self.list_allocated(peer, &mut held)).await;
+        removal.await?;
         let mut lost = LostContent::default();
-        let searched =
-            runtime::timeout(SEARCH_TIMEOUT, "the other boards", self.find_lost(peer, viewer, &mut lost))
-                .await;
-        let LostContent { count, names } = lost;
-        if count == 0 {
-            let unfinished = "not all pins could be checked: `pinfold ls --lost` lists what has no copy left";
-            return if searched.is_ok() { String::new() } else { here(unfinished) };
-        }
-        let at_least = if searched.is_ok() { "" } else { "at least " };
-        let (pins, have) = (counted(count, "pin"), if count == 1 { "has" } else { "have" });
-        let what = format!("{at_least}{pins} of peer {peer} {have} no copy on the boards in reach");
-        log::error!(target: "cluster", "{what}");
-        let more = if count > names.len() as u64 { ", …" } else { "" };
-        format!("{what}: {}{more}. {}", names.join(", "), here("`pinfold ls --lost` lists the files"))
+        let search = self.find_lost(peer, Arc::new(held), viewer, &mut lost);
+        let searched = runtime::timeout(SEARCH_TIMEOUT, "the other boards", search).await;
+        Ok(lost.describe(peer, listed.and(searched).is_ok()))
     }
 
-    async fn find_lost(&self, peer: PeerId, viewer: &Viewer, lost: &mut LostContent) -> Result<()> {
+    async fn list_allocated(&self, peer: PeerId, held: &mut FingerprintSet) -> Result<()> {
+        let mut pages = self.local.pages_of_pins(PAGE, |pins| pins);
+        while let Some(page) = pages.try_next().await? {
+            for pin in page.iter().filter(|pin| pin.is_allocated_to(&peer)) {
+                held.insert(pin.cid).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn find_lost(
+        &self,
+        peer: PeerId,
+        held: Arc<FingerprintSet>,
+        viewer: &Viewer,
+        lost: &mut LostContent,
+    ) -> Result<()> {
         let members = self.local.holder_ids();
         let mut pages = self.local.pages_of_pins(PAGE, move |pins| {
-            let held = pins.into_iter().filter(|pin| pin.is_allocated_to(&peer));
+            let held = pins
+                .into_iter()
+                .filter(|pin| pin.is_allocated_to(&peer) || held.contains(pin.cid) != Ok(false));
             held.filter_map(|pin| MovablePin::on(pin, &members)).collect::<Vec<_>>()
         });
         let host = self.local.rpc.host();
