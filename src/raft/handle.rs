@@ -461,7 +461,9 @@ impl Consensus {
         if !self.inner.shared.members().iter().any(|m| m.raft_id != us && m.role == RaftRole::Voter) {
             return Err(Error::unavailable("there is no other voter that could lead"));
         }
-        self.ask(limit, "handing the leadership over", Input::HandOver).await
+        // Without the usual grace period, which a stopping peer needs to close its stores.
+        let what = "handing the leadership over";
+        runtime::timeout(limit, what, self.ask(limit, what, Input::HandOver)).await
     }
 
     /// Subscribes to state changes, in log order. The channel is bounded: a reader that falls behind gets

@@ -648,9 +648,7 @@ impl RunningPeer {
         let steps = async {
             self.listeners.close().await;
             if alive && !left {
-                // The call's own grace period would use up the time that the stores need to close.
-                let handover = self.consensus.hand_over(HAND_OVER_LIMIT);
-                if let Err(error) = runtime::timeout(HAND_OVER_LIMIT, "the next leader", handover).await {
+                if let Err(error) = self.consensus.hand_over(HAND_OVER_LIMIT).await {
                     log::debug!(target: "service", "could not hand over leadership: {error}");
                 }
             }
