@@ -112,9 +112,9 @@ impl BackupStatus {
             let effect = self
                 .findings
                 .last_good
-                .map_or("so older backups may lack files", |_| "but no backup has lost anything");
+                .map_or("so older backups may lack files", |_| "but the kept backups have lost nothing");
             let what = format!(
-"the backup disk of {peername} had {archives}, {effect}: replace the disk if that happens again"
+                "the backup disk of {peername} had {archives}, {effect}: replace the disk if that happens again"
             );
             return Some((what, "backup-schedule".to_owned()));
         };
@@ -158,6 +158,7 @@ mod tests {
             panic!("two problems")
         };
         assert!(overdue.what.contains("is overdue") && damage.what.contains("2 damaged archives"));
+        assert!(damage.what.contains("may lack files"), "without findings, as in a mixed cluster");
         assert_ne!(overdue.peer, damage.peer);
     }
 }

@@ -10,6 +10,7 @@ use crate::publishing::PublicNetwork;
 use crate::rpc::Handlers;
 use cid::Cid;
 use futures::future::try_join_all;
+use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::{GlobalPinInfo, PinInfo};
@@ -132,7 +133,7 @@ fn pin_without_files(local: &LocalPeer, cid: &Cid) -> Option<Pin> {
 #[serde(rename_all = "snake_case")]
 pub enum PinPast {
     NeverFetched,
-    /// A board that has left may have had it.
+    /// A board that is off or has left may have had it.
     NeverOnTheseBoards,
     #[serde(other)]
     Unknown,
@@ -142,7 +143,8 @@ impl UnfetchedCheck {
     /// Unlike [`UnfetchedCheck::among`], it also judges pins whose first attempt has not ended, and those that
     /// were restored from another cluster.
     pub(crate) async fn pasts(&self, cids: Vec<Cid>) -> Result<Vec<PinPast>> {
-        let Some(answers) = self.histories(&HISTORIES_SO_FAR, &cids).await else {
+        let (boards, is_any_off) = self.answering_boards();
+        let Some(answers) = self.histories(&boards, &HISTORIES_SO_FAR, &cids).await else {
             // A board before 0.23 lacks that call.
             let proven = self.among(cids.clone()).await;
             return Ok(cids
@@ -157,6 +159,7 @@ impl UnfetchedCheck {
             let histories: Option<Vec<_>> = answers.iter().map(|all| *all.get(place)?).collect();
             match pin_without_files(&local, &cid).and(histories).map(proven_obstacle) {
                 None => PinPast::Unknown,
+                Some(_) if is_any_off => PinPast::NeverOnTheseBoards,
                 Some(None) if !nobody_ever_left => PinPast::NeverOnTheseBoards,
                 Some(_) => PinPast::NeverFetched,
             }
@@ -169,7 +172,11 @@ impl UnfetchedCheck {
         if cids.is_empty() || self.has_failed.load(Relaxed) {
             return HashMap::new();
         }
-        let Some(answers) = self.histories(&HISTORIES, &cids).await else {
+        let answers = match self.answering_boards() {
+            (boards, false) => self.histories(&boards, &HISTORIES, &cids).await,
+            (_, true) => None,
+        };
+        let Some(answers) = answers else {
             self.has_failed.store(true, Relaxed);
             return HashMap::new();
         };
@@ -197,19 +204,23 @@ impl UnfetchedCheck {
         runtime::unblock(move || cids.into_iter().enumerate().filter_map(judge).collect()).await
     }
 
-    /// Asks every board, not just the holders, since failover takes a silent one out of the allocations.
+    /// The boards to ask, and whether another one is off. The holders are not enough, since failover takes a
+    /// silent board out of the allocations.
+    fn answering_boards(&self) -> (Vec<PeerId>, bool) {
+        let consensus = &self.local.consensus;
+        let boards = consensus.members().into_iter().filter(|member| !member.witness);
+        let (on, off): (Vec<_>, Vec<_>) = boards.partition(|board| consensus.answers(board));
+        (on.iter().map(|board| board.peer_id).collect(), !off.is_empty())
+    }
+
     async fn histories<A: DeserializeOwned>(
         &self,
+        boards: &[PeerId],
         method: &HistoryMethod<A>,
         cids: &[Cid],
     ) -> Option<Vec<Vec<A>>> {
-        let LocalPeer { consensus, rpc, .. } = &*self.local;
-        let boards = Vec::from_iter(consensus.members().into_iter().filter(|member| !member.witness));
-        if !boards.iter().all(|board| consensus.answers(board)) {
-            return None;
-        }
         let keys = Vec::from_iter(cids.iter().map(Cid::to_bytes));
-        try_join_all(boards.iter().map(|board| rpc.ask(board.peer_id, method, &keys))).await.ok()
+        try_join_all(boards.iter().map(|board| self.local.rpc.ask(*board, method, &keys))).await.ok()
     }
 
     /// Puts the reason in front of the holders' errors. It stays there while they try again.

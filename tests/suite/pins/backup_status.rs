@@ -123,6 +123,21 @@ fn after_a_board_has_left_only_an_earlier_backup_proves_that_a_pin_was_never_fet
     peer.refuses(&["backup", "--content", &new], "not in the backup");
 }
 
+#[test]
+fn a_board_that_is_off_does_not_turn_a_recorded_dead_pin_into_a_loss() {
+    let mut cluster = Cluster::of(3);
+    let [earlier, new] = ["earlier", "new"].map(|name| cluster.local(name, &[]));
+    cluster.peers[0].wait_voters(3);
+    cluster.peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
+    cluster.peers[0].wait_status(&cid_of(1), "pinning", 3);
+    cluster.peers[0].does(&["backup", "--content", &earlier]);
+    cluster.peers[2].stop();
+    let peer = &cluster.peers[0];
+    peer.put("note", "milk");
+    peer.does(&["backup", "--content", &earlier]);
+    peer.refuses(&["backup", "--content", &new], "not in the backup");
+}
+
 /// Two backups that share nothing, and a cluster that has the content of neither.
 fn make_two_backups(peer: &Peer, folder: &str) {
     for name in ["first", "second"] {
