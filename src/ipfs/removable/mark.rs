@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | this store | this store | open |
 //! | this store, at another path | an older copy of it | refuse: name the newer one |
+//! | this store | less than it had at the last stop | open with a warning, since damage looks the same |
 //! | another store | a store | refuse: the wrong disk |
 //! | a store on a separate disk, or at another path | empty | refuse: the disk is missing |
 //! | a store at this path on the configuration's disk | empty | recreate: it was deleted |
@@ -60,6 +61,9 @@ struct StoreMarker {
     apart: bool,
     #[serde(default)]
     moves: u64,
+    /// [`StoreLocation::end_of_blocks`] at the last clean stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    end: Option<(String, u64)>,
 }
 
 /// What to do about the store.
@@ -85,6 +89,15 @@ impl StoreLocation {
             ))
         })?;
         Ok(Some(note))
+    }
+
+    fn update_note(&self, old: Option<&StoreMarker>, new: &StoreMarker) -> Result<()> {
+        if old == Some(new) {
+            return Ok(());
+        }
+        let text = serde_json::to_string_pretty(new)
+            .map_err(|e| Error::internal(format!("the note of the block store: {e}")))?;
+        write_private(&self.note(), (text + "\n").as_bytes())
     }
 
     fn read_mark(&self) -> Result<Option<String>> {
@@ -258,13 +271,25 @@ pub(super) fn settle(place: &StoreLocation, found: &StoreDecision) -> Result<()>
             written => moves = written.map(|()| next)?,
         }
     }
-    let note = StoreMarker { id: id.clone(), folder: place.blocks.clone(), apart: place.is_apart()?, moves };
-    if earlier.as_ref() != Some(&note) {
-        let text = serde_json::to_string_pretty(&note)
-            .map_err(|e| Error::internal(format!("the note of the block store: {e}")))?;
-        write_private(&place.note(), (text + "\n").as_bytes())?;
+    let was_deleted = matches!(found, StoreDecision::None(_));
+    let end = earlier.as_ref().filter(|_| !was_deleted).and_then(|earlier| earlier.end.clone());
+    if end.is_some() && place.end_of_blocks()? < end {
+        log::error!(
+            target: "embedded",
+            "{} holds less than at the last stop: if it is an older copy, stop the peer and put the newer one there \
+             before you add or delete anything",
+            place.blocks.display()
+        );
     }
-    Ok(())
+    let note =
+        StoreMarker { id: id.clone(), folder: place.blocks.clone(), apart: place.is_apart()?, moves, end };
+    place.update_note(earlier.as_ref(), &note)
+}
+
+/// Records how far a store that has just been closed goes.
+pub(super) fn note_end(place: &StoreLocation) -> Result<()> {
+    let Some(earlier) = place.read_note()? else { return Ok(()) };
+    place.update_note(Some(&earlier), &StoreMarker { end: place.end_of_blocks()?, ..earlier.clone() })
 }
 
 #[cfg(test)]

@@ -624,6 +624,10 @@ impl Ipfs for RemovableNode {
         };
         if let Some(node) = node {
             node.close().await;
+            let location = self.0.location.clone();
+            if let Err(error) = runtime::unblock(move || mark::note_end(&location)).await {
+                log::debug!(target: "embedded", "cannot note the size of the block store: {error}");
+            }
         }
     }
 }
