@@ -200,7 +200,7 @@ gauge("pinfold_backup_damaged_archives", "Damaged archives that the last good ba
     }),
     gauge(
         "pinfold_disk_failing",
-        "1 while this board keeps finding damage: replace its card or disk.",
+        "1 while this board keeps finding damage: check its cable, or replace its card or disk.",
         |r| one(scrub(r)?.failing),
     ),
     gauge("pinfold_store_bytes", "Bytes of content on this board.", |r| number(r.store?.repo_size)),

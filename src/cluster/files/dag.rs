@@ -51,6 +51,26 @@ pub(crate) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> 
     })
 }
 
+/// Emits the blocks of a folder with these entries.
+pub(super) async fn finish_folder(
+    entries: DirectoryBuilder,
+    folder: &Node,
+    sink: &mut dyn BlockSink,
+) -> Result<ImportedDag> {
+    let FolderForm { cid_v1, mode, mtime } = folder.as_folder().map(|folder| folder.form).unwrap_or_default();
+    let options = if cid_v1 { ImportOptions::v1() } else { ImportOptions::default() };
+    entries.finish(&options, Attributes { mode, mtime }, sink).await
+}
+
+/// The DAG of a file, or of a folder that is as it was added.
+pub(super) fn stored_dag(node: &Node) -> Option<ImportedDag> {
+    node.content.map(|ContentRef { cid, dag_size }| ImportedDag {
+        cid: cid.0,
+        dag_size,
+        file_size: node.size,
+    })
+}
+
 /// Converts a UnixFS directory entry to a tree entry created at `since`.
 fn listed(found: DirEntry, dag_size: u64, since: i64) -> Result<Entry> {
     let body = match found.kind {
@@ -79,18 +99,15 @@ impl Files {
 
     fn build<'a>(&'a self, node: &'a Node, sink: &'a mut LocalSink) -> BoxFuture<'a, Result<ImportedDag>> {
         Box::pin(async move {
-            if let Some(ContentRef { cid, dag_size }) = node.content {
-                return Ok(ImportedDag { cid: cid.0, dag_size, file_size: node.size });
+            if let Some(dag) = stored_dag(node) {
+                return Ok(dag);
             }
             let mut entries = DirectoryBuilder::default();
             let mut nodes = self.list(node);
             while let Some((name, inner)) = nodes.try_next().await? {
                 entries.add(raw::bytes(&name).as_ref(), &self.build(&inner, sink).await?).await?;
             }
-            let FolderForm { cid_v1, mode, mtime } =
-                node.as_folder().map(|folder| folder.form).unwrap_or_default();
-            let options = if cid_v1 { ImportOptions::v1() } else { ImportOptions::default() };
-            entries.finish(&options, Attributes { mode, mtime }, sink).await
+            finish_folder(entries, node, sink).await
         })
     }
 

@@ -14,6 +14,7 @@
 //! | `import` | merging the tree of a backup into this one |
 //! | `thumbnails` | making and caching them |
 //! | `locks` | WebDAV locks |
+//! | `folder_repair` | rebuilding lost folder blocks |
 //! | `leader_jobs` | the leader's workers |
 //!
 //! Reads are local. A write first catches up with a majority, then proposes operations that name the versions
@@ -22,6 +23,7 @@
 
 mod dag;
 mod edit;
+mod folder_repair;
 mod import;
 mod leader_jobs;
 pub(crate) mod links;
@@ -132,6 +134,7 @@ impl FileService {
         let workers = &self.local.workers;
         let mut tasks = leader_jobs::start(self);
         tasks.push(workers.start(pins::expiry::ExpiryJob::new(self)));
+        tasks.push(workers.start(folder_repair::FolderRepair::new(self.clone())));
         tasks.extend(thumbnails::workers::start(&self.thumbnails));
         tasks
     }

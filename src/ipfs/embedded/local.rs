@@ -139,6 +139,11 @@ impl EmbeddedNode {
         self.node.store.losses().count()
     }
 
+    /// Changes whenever a block is lost. `None` while none is.
+    pub fn loss_generation(&self) -> Option<u64> {
+        (self.lost_blocks() > 0).then(|| self.node.store.losses().generation())
+    }
+
     /// Verifies the next block file. Returns the position after it and how many blocks it has; `None` at the
     /// end.
     pub async fn scrub_blocks(&self, after: Option<Vec<u8>>, pace: Pace) -> Result<Option<(Vec<u8>, u64)>> {

@@ -199,7 +199,7 @@ impl Node {
                 };
                 for cid in missing {
                     // If it has returned since the walk missed it, the blocks below it may still be lost.
-                    if self.store.is_lost(&cid)? || self.store.find(&cid)?.is_some() {
+                    if self.store.was_here(&cid)? {
                         return Ok(true);
                     }
                 }

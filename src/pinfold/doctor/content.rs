@@ -188,7 +188,7 @@ fn disk(board: &BoardScrub, at: &str) -> Option<Finding> {
         return Some(Finding::fail(
             "content",
             format!("{peername} keeps finding damaged blocks, {} so far", status.damaged),
-            format!("replace its card or disk: add a board with a new one ({at} invite), then run {at} peers rm for this one"),
+            format!("unless a cable was loose, replace its card or disk: add a board with a new one ({at} invite), then run {at} peers rm for this one"),
         ));
     }
     if status.unrepaired == 0 && !incident.is_empty() {

@@ -1,7 +1,7 @@
 //! A board with a failing disk hands on all that it still has, and heals whatever its clients do.
 
 use crate::support::cluster::{Cluster, Peer, SECRET};
-use crate::support::damage::files_below;
+use crate::support::damage::{files_below, overwrite};
 use crate::support::files::becomes;
 use crate::support::logins::Login;
 use std::fs;
@@ -35,6 +35,38 @@ fn a_new_board_gets_every_file_behind_a_destroyed_one() {
         let stored = fs::read(&store_files(&new, "blocks")[0]).unwrap();
         memchr::memmem::find_iter(&stored, b"<photo").count()
     });
+}
+
+#[test]
+fn lost_folder_blocks_are_rebuilt_from_the_tree() {
+    let cluster = Cluster::of(1);
+    let (peer, files) = (&cluster.peers[0], [("outer-name", "one"), ("inner/inner-name", "two")]);
+    let cid = peer.does(&["add", "-Q", "--wait", &cluster.local("album", &files)]);
+    peer.put("album/inner/later", "three");
+    for name in [b"outer-name", b"inner-name"] {
+        overwrite(&peer.folder.join("ipfs"), name);
+    }
+    peer.does(&["scrub"]);
+    becomes(2, || peer.log().matches("rebuilt the lost folder block").count());
+    peer.wait_status(&cid, "pinned", 1);
+    assert_eq!(peer.does(&["cat", &format!("{cid}/inner/inner-name")]), "two");
+}
+
+#[test]
+fn an_older_copy_of_the_store_at_the_same_path_is_pointed_out() {
+    const WARNING: &str = "holds less than at the last stop";
+    let mut cluster = Cluster::of(1);
+    let (older, peer) = (cluster.path("older"), &mut cluster.peers[0]);
+    let store = peer.folder.join("ipfs");
+    peer.stop();
+    assert!(std::process::Command::new("cp").arg("-a").args([&store, &older]).status().unwrap().success());
+    peer.start(&["daemon"]);
+    peer.put("note", "milk");
+    peer.stop();
+    assert!(!peer.log().contains(WARNING));
+    fs::remove_dir_all(&store).and_then(|()| fs::rename(&older, &store)).unwrap();
+    peer.start(&["daemon"]);
+    becomes(true, || peer.log().contains(WARNING));
 }
 
 #[test]

@@ -198,8 +198,14 @@ impl BlockStore {
         self.shared.each_lost(after, limit, |block| lost.push(block)).map(|()| lost)
     }
 
-    pub(crate) fn is_lost(&self, cid: &Cid) -> Result<bool> {
+    pub fn is_lost(&self, cid: &Cid) -> Result<bool> {
         Ok(self.shared.loss_of(cid.hash())?.is_some())
+    }
+
+    /// Whether a block that a walk has missed is lost, or has returned since.
+    pub(crate) fn was_here(&self, cid: &Cid) -> Result<bool> {
+        // The writer may be moving it from the index to the list just now, or back.
+        Ok(self.find(cid)?.is_some() || self.is_lost(cid)? || self.find(cid)?.is_some())
     }
 
     /// Whether this lost block may link to other blocks.

@@ -628,6 +628,12 @@ impl BlockSource for BlockStore {
     }
 }
 
+#[derive(PartialEq)]
+enum FileFault {
+    Missing,
+    BadInode,
+}
+
 /// Whether a read failed because of what is on the disk: a bad sector, a file system's checksum, a file cut
 /// short.
 fn is_bad_medium(error: &std::io::Error) -> bool {
@@ -687,9 +693,8 @@ impl Shared {
 
     fn read_once(&self, &Record { ref hash, at, .. }: &Record) -> Result<ReadOutcome> {
         let segment = match self.segment(at.segment) {
-            // Unless compaction has just moved the block, somebody has deleted the file.
-            Err(_) if self.lacks_file(at.segment) => return Ok(ReadOutcome::Unreadable),
-            Err(_) if self.has_bad_inode(at.segment) => return Ok(ReadOutcome::Unreadable),
+            // Unless compaction has just moved the block, the file is deleted or damaged.
+            Err(_) if self.file_fault(at.segment).is_some() => return Ok(ReadOutcome::Unreadable),
             segment => segment?,
         };
         match segment.read(hash, at) {
@@ -712,22 +717,20 @@ impl Shared {
         Ok(())
     }
 
-    /// Whether a block file is missing, in a folder that is still there.
-    fn lacks_file(&self, number: u32) -> bool {
-        let file = self.folder.file(&segment::name_of(number), OFlags::RDONLY);
-        file.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
-            && self.folder.is_still_there().unwrap_or(false)
+    /// Why a block file cannot be opened, if the fault is its own and its folder is still there.
+    fn file_fault(&self, number: u32) -> Option<FileFault> {
+        let error = self.folder.file(&segment::name_of(number), OFlags::RDONLY).err()?;
+        let fault = match Errno::from_io_error(&error)? {
+            Errno::NOENT => FileFault::Missing,
+            // A damaged inode may look like a deleted file, a link or a device.
+            Errno::STALE | Errno::LOOP | Errno::NXIO => FileFault::BadInode,
+            _ => is_bad_medium(&error).then_some(FileFault::BadInode)?,
+        };
+        self.folder.is_still_there().unwrap_or(false).then_some(fault)
     }
 
-    /// Whether the file system cannot open a block file, in a folder that is still there. A damaged inode may
-    /// also look like a deleted file, a link or a device.
     fn has_bad_inode(&self, number: u32) -> bool {
-        let is_bad = |error: std::io::Error| {
-            is_bad_medium(&error)
-                || matches!(Errno::from_io_error(&error), Some(Errno::STALE | Errno::LOOP | Errno::NXIO))
-        };
-        self.folder.file(&segment::name_of(number), OFlags::RDONLY).is_err_and(is_bad)
-            && self.folder.is_still_there().unwrap_or(false)
+        self.file_fault(number) == Some(FileFault::BadInode)
     }
 
     /// Whether the first bytes at a location show a dag-pb node without links.

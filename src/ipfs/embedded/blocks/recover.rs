@@ -46,6 +46,8 @@ struct Inventory {
     lengths: BTreeMap<u32, u64>,
     /// Files to scan in full, and whose indexed blocks must be verified.
     suspect: BTreeSet<u32>,
+    /// Files that cannot be opened, whose blocks are lost until they can.
+    unopened: BTreeSet<u32>,
     /// Files that must not be written to.
     sealed: BTreeSet<u32>,
     /// The highest number that a file has ever had.
@@ -69,7 +71,7 @@ impl Inventory {
         let total = files.len();
         for (done, number) in files.into_iter().enumerate() {
             shared.config.progress.advance(OpeningStep::CheckingFiles { done, total });
-            // One bad inode must not close the whole store. Reads will list its blocks as lost.
+            // One bad inode must not close the whole store.
             let is_bad = || {
                 number < mark.0
                     && known.contains_key(&number)
@@ -152,6 +154,8 @@ impl Inventory {
     fn pass_over(&mut self, number: u32, length: u64, error: &Error) {
         log::error!("{error}: going on without it; check the disk and its file system");
         self.lengths.insert(number, length);
+        self.unopened.insert(number);
+        self.findings.push(format!("the block file {} could not be opened", name_of(number)));
     }
 
     fn suspect(&mut self, number: u32, fault: Option<&str>) {
@@ -302,7 +306,7 @@ impl BlockWriter {
         }
         writer.hold_mark(None);
         writer.commit()?;
-        writer.list_losses(&found.suspect)?;
+        writer.list_losses(&(&found.suspect | &found.unopened))?;
         writer.write_notes(&examined)?;
         for missing in found.suspect.iter().filter(|number| !found.lengths.contains_key(number)) {
             writer.drop_segment(*missing)?;

@@ -3,6 +3,7 @@
 use super::accounts::{segment_of, SegmentUsage};
 use super::env::lmdb;
 use super::listing::Listing;
+use super::second_opinion::{disk_answers, RETRY_INTERVAL};
 use super::segment::take_bytes;
 use super::{BlockStore, Entry};
 use crate::embedded::Pace;
@@ -11,7 +12,7 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Bytes of one step, which a card reads in about a tenth of a second.
 const STEP: u64 = 2 << 20;
@@ -28,22 +29,45 @@ impl BlockStore {
             return Ok(None);
         };
         let mut batches = Listing::of_file(&self.shared, number, &account).into_stream();
+        let mut patience = self.shared.config.read_patience;
         while let Some(mut entries) = batches.try_next().await? {
             while !entries.is_empty() {
                 let (store, step, began) = (self.clone(), take_bytes(&mut entries, STEP), Instant::now());
-                let damaged = runtime::unblock(move || store.scrub_entries(number, &step)).await?;
-                self.check_listed(&damaged).await?;
+                let suspects = runtime::unblock(move || store.scrub_entries(number, &step)).await?;
                 pace.rest_after(began).await;
+                if !suspects.is_empty() {
+                    self.wait_for_disk(&mut patience).await;
+                    self.list_damaged(suspects).await?;
+                }
             }
         }
         Ok(Some((number, account.blocks)))
     }
 
-    /// Fails unless these blocks have left the index, since the scrub would otherwise report no damage.
-    async fn check_listed(&self, damaged: &[Entry]) -> Result<()> {
-        if !damaged.is_empty() {
-            self.commit().await?;
+    /// An outage of the whole disk is no damage, unless it outlasts the `patience` that is left.
+    async fn wait_for_disk(&self, patience: &mut Duration) {
+        while !patience.is_zero() {
+            let (folder, began) = (self.shared.folder.clone(), Instant::now());
+            if runtime::unblock(move || disk_answers(&folder)).await {
+                return;
+            }
+            runtime::sleep(RETRY_INTERVAL).await;
+            *patience = patience.saturating_sub(began.elapsed());
         }
+    }
+
+    /// Reads blocks again, since they may only have been moved or collected. Fails unless the damaged ones
+    /// have left the index, since the scrub would otherwise report no damage.
+    async fn list_damaged(&self, suspects: Vec<Entry>) -> Result<()> {
+        let store = self.clone();
+        let if_damaged = move |entry: Entry| match store.verify(&Cid::new_v1(RAW, entry.record.hash)).err()? {
+            error if error.kind() == Kind::Corrupt => Some(Ok(entry)),
+            error => Some(Err(error)),
+        };
+        let damaged =
+            runtime::unblock(|| suspects.into_iter().filter_map(if_damaged).collect::<Result<Vec<_>>>())
+                .await?;
+        self.commit().await?;
         if damaged.iter().any(|entry| self.shared.index.is_current(entry)) {
             return Err(Error::io("a damaged block cannot be listed as lost: check the disk"));
         }
@@ -63,24 +87,20 @@ impl BlockStore {
         Ok(Some((number, SegmentUsage::from_bytes(row)?)))
     }
 
-    /// Returns the damaged ones.
+    /// Returns the entries whose blocks could not be read intact.
     fn scrub_entries(&self, number: u32, entries: &[Entry]) -> Result<Vec<Entry>> {
-        let mut damaged = Vec::new();
+        let mut suspects = Vec::new();
         let segment = self.shared.segment(number).ok();
         for entry @ Entry { record, .. } in entries {
             match segment.as_ref().and_then(|segment| segment.read_verified(&record.hash, record.at).ok()?) {
                 Some(_) if self.shared.is_leaf(entry)? => {}
                 Some(data) => self.shared.note_content(entry, &data),
-                // It may only have been moved or collected. If not, this lists it as lost.
-                None => match self.verify(&Cid::new_v1(RAW, record.hash)) {
-                    Err(error) if error.kind() != Kind::Corrupt => return Err(error),
-                    verified => damaged.extend(verified.is_err().then_some(*entry)),
-                },
+                None => suspects.push(*entry),
             }
         }
         if let Some((segment, last)) = segment.zip(entries.last()) {
             segment.evict_before(last.record.span().end);
         }
-        Ok(damaged)
+        Ok(suspects)
     }
 }

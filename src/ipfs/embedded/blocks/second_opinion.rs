@@ -9,7 +9,7 @@ use std::io::{self, Read as _};
 use std::time::{Duration, Instant};
 
 const MAX_CHECKS: usize = 5;
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Block files that are tried, and bytes of each, to see whether the disk answers at all.
 const PROBED_FILES: usize = 4;
 const PROBED_BYTES: u64 = 4_096;
@@ -52,14 +52,17 @@ fn wait_until_readable(
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let mut probed =
-                names.iter().filter(|name| name.ends_with(".blocks")).take(PROBED_FILES).peekable();
-            let answers = probed.peek().is_none()
-                || probed.any(|name| read_from_disk(folder, name, PROBED_BYTES).is_ok());
-            return answers.then_some(()).ok_or_else(|| failing_disk(folder));
+            return disk_answers(folder).then_some(()).ok_or_else(|| failing_disk(folder));
         }
         std::thread::sleep(RETRY_INTERVAL);
     }
+}
+
+/// Whether a failed read was about its own sectors, and not about the whole disk.
+pub(super) fn disk_answers(folder: &DirHandle) -> bool {
+    let Ok(names) = folder.names() else { return false };
+    let mut probed = names.iter().filter(|name| name.ends_with(".blocks")).take(PROBED_FILES).peekable();
+    probed.peek().is_none() || probed.any(|name| read_from_disk(folder, name, PROBED_BYTES).is_ok())
 }
 
 fn read_from_disk(folder: &DirHandle, name: &str, limit: u64) -> io::Result<()> {

@@ -202,12 +202,7 @@ async fn reach_remains(
 /// Whether a block that a walk has missed was here, and whether it may link to others.
 async fn judge_missing(store: &BlockStore, cid: Cid) -> Result<(bool, bool)> {
     let reader = store.clone();
-    runtime::unblock(move || {
-        // The writer may be moving it from the index to the list just now, or back.
-        let was_here = reader.find(&cid)?.is_some() || reader.is_lost(&cid)? || reader.find(&cid)?.is_some();
-        Ok((was_here, reader.may_hide_blocks(&cid)?))
-    })
-    .await
+    runtime::unblock(move || Ok((reader.was_here(&cid)?, reader.may_hide_blocks(&cid)?))).await
 }
 
 /// Marks the stored blocks below a root and its files. Returns whether their DAGs are complete.

@@ -177,3 +177,11 @@ fn a_row_that_claims_the_largest_size_is_refused() {
     let fault = PageNodes::of(layout, &page, 0, true).map(drop).expect_err("damaged");
     assert_eq!(fault, "page 0 has a row that is out of bounds");
 }
+
+#[test]
+fn a_file_that_cannot_be_read_is_not_called_damaged() {
+    // A folder opens, and refuses every read.
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("entry"), "").unwrap();
+    assert_eq!(verify(folder.path()).unwrap_err().kind(), pinfold_base::Kind::Io);
+}

@@ -377,6 +377,7 @@ fn a_block_file_that_cannot_be_opened_costs_only_its_own_blocks_and_they_return_
     let in_first = Vec::from_iter((0..files.len()).filter(|n| files[*n] == 1));
     let store = testkit::unreadable::while_unreadable(&folder.path().join(segment::name_of(1)), || {
         let store = BlockStore::open(StoreConfig { reserve: u64::MAX / 2, ..config(folder.path()) }).unwrap();
+        assert_eq!(store.losses().count(), in_first.len() as u64, "before anything reads them");
         block_on(store.scrub_file(0, crate::embedded::Pace::Full)).and(block_on(store.compact())).unwrap();
         assert_eq!((store.losses().count(), unreadable(&store)), (in_first.len() as u64, in_first));
         store
@@ -398,4 +399,19 @@ fn a_released_store_is_opened_again_although_a_request_still_has_it() {
     block_on(old.release());
     assert_holds_exactly(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
     assert!(old.pin_row(b"any").is_err() && put(&old, &[block(100, 50)]).is_err());
+}
+
+#[test]
+fn the_scrub_waits_for_a_disk_that_answers_no_reads() {
+    let folder = memory_folder();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    put(&store, &blocks()[..25]).unwrap();
+    block_on(store.commit()).unwrap();
+    store.shared.open.lock().remove(1);
+    let mut scrub = Box::pin(store.scrub_file(0, crate::embedded::Pace::Full));
+    testkit::unreadable::while_unreadable(&folder.path().join(segment::name_of(1)), || {
+        let outage = std::time::Duration::from_millis(300);
+        block_on(pinfold_base::runtime::timeout(outage, "the scrub", &mut scrub)).unwrap_err();
+    });
+    assert_eq!((block_on(scrub), store.losses().take_tally()), (Ok(Some((1, 25))), (0, 0)));
 }
