@@ -163,7 +163,7 @@ impl BoardCertificate {
         if self.failed.lock().is_some_and(|at| at.elapsed() < RETRY_DELAY) {
             return;
         }
-        let renewal = Box::pin(self.cluster.accounts().renew_shared_certificate());
+        let renewal = self.cluster.accounts().renew_shared_certificate();
         if let Err(error) = runtime::timeout(RENEWAL_TIMEOUT, "the other boards", renewal).await {
             log::warn!(target: "accounts", "cannot renew the certificate of the cluster's name: {error}");
             *self.failed.lock() = Some(Instant::now());

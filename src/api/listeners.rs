@@ -13,7 +13,7 @@ use crate::http::tls::TlsFiles;
 use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::OpenListener;
 use pinfold_cluster::{Cluster, OpenPage, PageEndpoint};
 use pinfold_config::address::socket_path;
@@ -95,6 +95,7 @@ impl Backend<'_> {
 
 impl Listeners {
     /// Opens every listener that speaks HTTP.
+    #[boxed]
     pub async fn open(
         config: &Config,
         folder: &PeerFolder,
@@ -287,6 +288,7 @@ impl Listeners {
         self.certificate.shown().await
     }
 
+    #[boxed]
     pub async fn close(&self) {
         let _unchanged = self.config.lock().await;
         let open = std::mem::take(&mut *self.open.lock());

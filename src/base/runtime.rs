@@ -24,6 +24,7 @@ pub use executor::{in_place, share_queue};
 pub use heap::CachingAllocator;
 pub use hyper_io::HyperIo;
 pub use notify::Notify;
+pub use pinfold_boxed::boxed;
 pub use socket::Socket;
 pub use timer::Timer;
 
@@ -87,4 +88,37 @@ pub fn unblocked<T: Send + 'static>(
         Some((stream::iter(page), rest))
     });
     pages.flatten().boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Guarded {
+        value: u8,
+        _guard: Arc<()>,
+    }
+
+    impl Guarded {
+        #[boxed]
+        async fn guards_alive(
+            self,
+            _unused: Arc<()>,
+            (extra, _): (u8, Arc<()>),
+            guard: &Arc<()>,
+        ) -> (u8, usize) {
+            (self.value + extra, Arc::strong_count(guard))
+        }
+    }
+
+    #[test]
+    fn a_boxed_function_keeps_all_of_its_arguments_until_it_ends() {
+        let guard = Arc::new(());
+        let call = Guarded { value: 1, _guard: guard.clone() }.guards_alive(
+            guard.clone(),
+            (2, guard.clone()),
+            &guard,
+        );
+        assert_eq!((block_on(call), Arc::strong_count(&guard)), ((3, 4), 1));
+    }
 }

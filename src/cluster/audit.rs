@@ -4,7 +4,7 @@ use crate::local::LocalPeer;
 use crate::Principal;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::AuditRecord;
 use pinfold_state::audit_log::{self, AuditAppend, MAX_TEXT};
 use pinfold_state::codec::cut;
@@ -18,6 +18,7 @@ pub struct AuditLog<'p>(pub(crate) &'p LocalPeer);
 
 impl AuditLog<'_> {
     /// Records an action. The action has already happened, so a failure to record it is only logged.
+    #[boxed]
     pub async fn record(&self, by: &Principal, action: &str) {
         if !self.0.has_roles() {
             return;
@@ -35,6 +36,7 @@ impl AuditLog<'_> {
     }
 
     /// Newest first.
+    #[boxed]
     pub async fn newest(&self, by: &Principal, limit: usize) -> Result<Vec<AuditRecord>> {
         by.check_admin("read the audit log")?;
         self.0.consensus.check_version(version::ROLES)?;

@@ -7,7 +7,7 @@ use crate::local::LocalPeer;
 use event_listener::Event as Wakeup;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 pub use pinfold_raft::journal::LogPosition;
 use pinfold_raft::journal::{ExpiredPins, MissedChanges};
 use pinfold_state::Event as StateEvent;
@@ -104,6 +104,7 @@ impl EventService {
     /// # Errors
     /// [`pinfold_base::Kind::Unavailable`] if there are already [`MAX_SUBSCRIPTIONS`], or this peer is
     /// stopping.
+    #[boxed]
     pub async fn subscribe(self: &Arc<Self>, start: SubscriptionStart) -> Result<Subscription> {
         let journal = self.local.consensus.journal();
         journal.widen();
@@ -162,6 +163,7 @@ impl EventService {
         self.subscriptions.shared.lock().has_subscribers()
     }
 
+    #[boxed]
     pub async fn until_subscribed(&self) {
         loop {
             let news = self.subscriptions.news.listen();
@@ -207,6 +209,7 @@ impl Subscription {
     }
 
     /// Waits for new events; `None` when the peer stops.
+    #[boxed]
     pub async fn next(&mut self) -> Option<Vec<ClusterEvent>> {
         loop {
             let news = self.service.subscriptions.news.listen();

@@ -111,6 +111,7 @@ use accounts::Accounts;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::worker::Workers;
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::Rpc;
@@ -238,6 +239,7 @@ impl Cluster {
     }
 
     /// Stops the workers; calls in flight run until they finish or time out.
+    #[boxed]
     pub async fn stop(&self) {
         let tasks = std::mem::take(&mut *self.0.tasks.lock());
         for task in tasks {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use smol::future::or;
 use smol::lock::OnceCell;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns when a read that begins now should be given up: after `limit`, or later if the block is only
 /// waiting for a disk.
+#[boxed]
 pub async fn until_overdue(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) {
     runtime::sleep(limit).await;
     let hopeless = async {
@@ -35,6 +36,7 @@ pub fn overdue_error(cid: &Cid, limit: Duration) -> Error {
 }
 
 /// A block, unless it is [overdue](until_overdue).
+#[boxed]
 pub async fn get_within(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) -> Result<Bytes> {
     let overdue = async {
         until_overdue(blocks, cid, limit).await;
@@ -44,6 +46,7 @@ pub async fn get_within(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) ->
 }
 
 /// Waits up to [`SPIN_UP`] for a store that is still being opened.
+#[boxed]
 pub async fn wait_for_store(ipfs: &dyn Ipfs) {
     if ipfs.is_opening() {
         Box::pin(or(async { drop(ipfs.opened().await) }, runtime::sleep(SPIN_UP))).await;
@@ -92,6 +95,7 @@ impl OpenedSignal {
         OpenedSignal(ipfs.is_opening().then(|| ipfs.clone()))
     }
 
+    #[boxed]
     pub async fn wait(&mut self) {
         let Some(ipfs) = &self.0 else { return std::future::pending().await };
         let _ = ipfs.opened().await;

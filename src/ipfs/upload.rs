@@ -8,6 +8,7 @@ use futures::future::{try_join, try_join_all};
 use futures::stream::{BoxStream, TryStreamExt as _};
 use pinfold_base::budget::{Priority, BUDGET};
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::{meter, runtime};
 use std::time::{Duration, Instant};
 
@@ -51,6 +52,7 @@ impl<'a> UploadWriter<'a> {
         UploadWriter { ipfs, lease, interval: FlushInterval(FlushInterval::FIRST), unflushed: 0, blocks: 0 }
     }
 
+    #[boxed]
     pub async fn write(&mut self, blocks: Vec<Block>) -> Result<()> {
         let (count, bytes) = (blocks.len() as u64, bytes_of(&blocks));
         meter::BLOCK_PUTS.add(1);
@@ -78,6 +80,7 @@ impl<'a> UploadWriter<'a> {
     }
 
     /// Writes batches that another peer sends, and hashes the following ones meanwhile.
+    #[boxed]
     pub async fn write_all(&mut self, mut batches: BoxStream<'_, Result<Vec<Block>>>) -> Result<()> {
         let (queue, queued) = async_channel::bounded(BATCHES_IN_PROGRESS + 1);
         let (report_written, written) = async_channel::bounded(BATCHES_IN_PROGRESS + 1);

@@ -15,7 +15,7 @@ use libp2p::identity::Keypair;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::elsewhere;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,6 +82,7 @@ impl Guest {
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Forbidden`] if the peer does not know the invitation, or any error of a dial.
+#[boxed]
 pub async fn ask(address: &Multiaddr, identity: &Keypair, key: &Key, question: &[u8]) -> Result<Vec<u8>> {
     let (peer, at) = split_p2p(address)?;
     let unreached = |failure: HandshakeError| errors::unreached(peer, &at, &failure);

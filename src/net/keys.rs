@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use event_listener::Event;
 use libp2p::PeerId;
 use parking_lot::RwLock;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -136,6 +136,7 @@ impl HostKeys {
     }
 
     /// Declares the keys current, once the peers that came with outdated ones are gone.
+    #[boxed]
     pub async fn confirm(&self) {
         let mut dropped = self.inner.unconfirmed.read().clone().unwrap_or_default();
         let until = Instant::now() + CLOSING.0;
@@ -160,6 +161,7 @@ impl HostKeys {
         self.is_confirmed() || self.lets_in(peer, KeyScope::Members)
     }
 
+    #[boxed]
     pub async fn until_confirmed(&self) {
         let confirmation = self.inner.confirmation.listen();
         if !self.is_confirmed() {

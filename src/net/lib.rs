@@ -51,7 +51,7 @@ use libp2p::core::Transport;
 use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, Swarm};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use public::{Backlog, Dht, DhtCommand, DhtQuery, DhtResult, PublicHostState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -162,11 +162,13 @@ impl Host {
     /// Starts the swarm and waits until every listen address is bound. An error names the address, the cause
     /// and the fix. Non-TCP addresses, such as the QUIC one in ipfs-cluster's defaults, are skipped with a
     /// warning if there is at least one TCP address.
+    #[boxed]
     pub async fn start(config: HostConfig) -> Result<Host> {
         Host::start_among(config, None).await
     }
 
     /// Like [`Host::start`]. With `strangers`, the host joins the public network.
+    #[boxed]
     pub async fn start_among(config: HostConfig, strangers: Option<&PublicHostState>) -> Result<Host> {
         let (limiter, backlog) = strangers.map(|all| (all.limiter.clone(), all.backlog.clone())).unzip();
         let peer = config.keypair.public().to_peer_id();
@@ -291,11 +293,13 @@ impl Host {
     /// Connects now, if not connected. Errors are plain sentences: wrong secret, wrong peer id, refused,
     /// timeout, version mismatch, no addresses. Wrong secret and wrong peer id are
     /// [`pinfold_base::Kind::Conflict`]: retrying does not help.
+    #[boxed]
     pub async fn connect(&self, peer: PeerId, extra: Vec<Multiaddr>) -> Result<()> {
         self.try_connect(peer, extra).await.map_err(|failure| failure.error)
     }
 
     /// Like [`Host::connect`], for callers that need the cause to give advice.
+    #[boxed]
     pub async fn try_connect(&self, peer: PeerId, extra: Vec<Multiaddr>) -> Result<(), DialFailure> {
         if peer == self.inner.peer {
             return Err(Error::invalid(format!("cannot connect to {peer}: that is this peer itself")).into());
@@ -317,6 +321,7 @@ impl Host {
     }
 
     /// Connects to `…/p2p/<id>` and returns the peer's id. Without `/p2p/…`, any peer is accepted.
+    #[boxed]
     pub async fn connect_addr(&self, address: Multiaddr) -> Result<PeerId> {
         let peer = split_p2p(&address).ok().map(|(peer, _)| peer);
         if peer == Some(self.inner.peer) {
@@ -397,6 +402,7 @@ impl Host {
     /// The stream is returned before the remote peer confirms the protocol, which saves a round trip. An
     /// unsupported protocol is therefore detected here only if identify has already run; otherwise the first
     /// read fails. [`stream_error`] turns that error into a message.
+    #[boxed]
     pub async fn open(&self, peer: PeerId, protocol: &'static str, limit: Duration) -> Result<Stream> {
         self.open_in(Lane::Control, peer, protocol, limit).await
     }
@@ -466,11 +472,13 @@ impl Host {
     }
 
     /// Has no effect on a host that is private or closed.
+    #[boxed]
     pub async fn order(&self, order: DhtCommand) {
         let _ = self.inner.commands.send(SwarmCommand::Dht(order)).await;
     }
 
     /// Asks the DHT. Dropping the receiver ends the query.
+    #[boxed]
     pub async fn query(&self, query: DhtQuery) -> async_channel::Receiver<DhtResult> {
         let (sender, findings) = async_channel::bounded(DHT_RESULT_QUEUE);
         self.order(DhtCommand::Query(query, sender)).await;
@@ -478,6 +486,7 @@ impl Host {
     }
 
     /// The DHT servers that this host knows, some of which may be dead.
+    #[boxed]
     pub async fn routing_table(&self) -> Vec<(PeerId, Vec<Multiaddr>)> {
         let (reply, servers) = oneshot::channel();
         self.order(DhtCommand::RoutingTable(reply)).await;
@@ -485,6 +494,7 @@ impl Host {
     }
 
     /// Closes connections and listeners. Everything that waits for this host ends with an error.
+    #[boxed]
     pub async fn close(&self) {
         let (reply, done) = oneshot::channel();
         if self.inner.commands.send(SwarmCommand::Close { reply }).await.is_ok() {

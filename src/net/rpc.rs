@@ -27,8 +27,8 @@ use frame::{FrameChannel, FrameTransport};
 use libp2p::PeerId;
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
 use pinfold_base::runtime::Timer;
+use pinfold_base::runtime::{self, boxed};
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -190,6 +190,7 @@ impl Rpc {
     }
 
     /// Opens a call. `limit` is for opening; afterwards the idle limit applies.
+    #[boxed]
     async fn begin(&self, peer: PeerId, method: &'static str, lane: Lane, limit: Duration) -> Result<Call> {
         let wire = if peer == self.inner.host.peer_id() {
             let (ours, theirs) = pipe::pipe();

@@ -9,6 +9,7 @@ use futures_rustls::rustls::pki_types::ServerName;
 use futures_rustls::rustls::ClientConfig;
 use futures_rustls::TlsConnector;
 use libp2p::multiaddr::{Multiaddr, Protocol};
+use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, tls};
 use soketto::connection;
 use soketto::handshake::{Client, ServerResponse};
@@ -65,6 +66,7 @@ impl WebSocketTarget {
     }
 
     /// Turns a connection to [`WebSocketTarget::tcp`] into a stream of the bytes in its messages.
+    #[boxed]
     pub async fn open(&self, socket: CountingSocket) -> io::Result<Box<dyn Io>> {
         let socket: Box<dyn Io> = if self.is_secure {
             let name = ServerName::try_from(self.name.clone()).map_err(io::Error::other)?;

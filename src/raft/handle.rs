@@ -23,7 +23,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::formation::Phase;
 use pinfold_state::store::{LogStore, StateStore};
 use pinfold_state::{version, Command, Event, Member, Outcome, PinChange, RaftId, RaftRole, UpdateMember};
@@ -141,6 +141,7 @@ impl Consensus {
     /// [`Kind::Timeout`] when it was not committed in time (it may be later); [`Kind::Conflict`] when it was
     /// sent to a leader and nobody can tell any more whether it was committed; [`Kind::Full`] when this
     /// peer's disk is nearly full.
+    #[boxed]
     pub async fn propose(&self, command: Command) -> Result<Outcome> {
         if let Some(why) = self.inner.state.full().filter(|_| command.needs_disk_space()) {
             return Err(Error::full(why));
@@ -229,6 +230,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`Kind::Timeout`] when no leader confirmed it in time.
+    #[boxed]
     pub async fn read_index(&self) -> Result<()> {
         self.ask(self.inner.config.network_timeout, "the read", Input::Read).await
     }
@@ -311,6 +313,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`Kind::Unavailable`] after `limit`, with how many voters are connected.
+    #[boxed]
     pub async fn wait_leader(&self, limit: Duration) -> Result<Member> {
         let deadline = Instant::now() + limit;
         let mut watch = None;
@@ -340,6 +343,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`Kind::Timeout`] or [`Kind::Unavailable`] after `limit`.
+    #[boxed]
     pub async fn wait_ready(&self, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
         loop {
@@ -371,6 +375,7 @@ impl Consensus {
     /// # Errors
     /// [`Kind::Conflict`] when the Raft id is another peer's or was removed; [`Kind::Unavailable`] for a
     /// record that not every member could read; otherwise as [`Consensus::propose`].
+    #[boxed]
     pub async fn add_member(&self, member: Member) -> Result<u64> {
         self.check_version(member.needs())?;
         let record = member.encode();
@@ -394,6 +399,7 @@ impl Consensus {
 
     /// Removes a member, ourselves and the leader included. `NotFound` when there is none, `Conflict` for the
     /// last one.
+    #[boxed]
     pub async fn remove_member(&self, peer: PeerId) -> Result<()> {
         let asked = AtomicUsize::new(0);
         let result = self
@@ -427,6 +433,7 @@ impl Consensus {
     ///
     /// # Errors
     /// As [`Consensus::propose`]; [`Kind::Unavailable`] while we are not a member.
+    #[boxed]
     pub async fn update_self(&self, addresses: Vec<Multiaddr>, witness: bool) -> Result<()> {
         let members = self.inner.shared.members();
         let Some(known) = members.iter().find(|m| m.raft_id == self.inner.raft_id) else {
@@ -453,6 +460,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`Kind::Timeout`] when nobody took it within `limit`.
+    #[boxed]
     pub async fn hand_over(&self, limit: Duration) -> Result<()> {
         let us = self.inner.raft_id;
         if self.status().leader != Some(us) {
@@ -483,6 +491,7 @@ impl Consensus {
     }
 
     /// Flushes the state and stops the driver.
+    #[boxed]
     pub async fn stop(&self) {
         let (done, wait) = async_channel::bounded(1);
         self.inner.inbox.deliver(InboxItem::Stop(done));
@@ -575,6 +584,7 @@ impl Consensus {
     }
 
     /// Waits until this peer has applied this entry of the log.
+    #[boxed]
     pub async fn wait_applied(&self, index: u64) -> Result<()> {
         if self.status().applied >= index {
             return Ok(());

@@ -6,6 +6,7 @@
 
 use event_listener::Event as Notify;
 use parking_lot::Mutex;
+use pinfold_base::runtime::boxed;
 use pinfold_state::{Event, Pin};
 use std::collections::VecDeque;
 use std::mem::size_of;
@@ -125,6 +126,7 @@ impl Journal {
     }
 
     /// Waits for a change after `position`.
+    #[boxed]
     pub async fn wait(&self, position: LogPosition) {
         loop {
             let changed = self.changed.listen();

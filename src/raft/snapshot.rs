@@ -16,6 +16,7 @@
 use super::message::{decode_conf_state, encode_conf_state, MAX_NUMBER};
 use async_trait::async_trait;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_state::store::{SnapshotSink, SnapshotSource, StateStore, Table, MAX_KEY, MAX_VALUE};
 use pinfold_state::{Applied, Member, RaftId};
 use raft::eraftpb::{ConfState, Message};
@@ -181,6 +182,7 @@ fn check_row((table, key, value): (u8, Vec<u8>, Vec<u8>)) -> Result<(Table, Vec<
 ///
 /// # Errors
 /// A stream, disk or validation error. Nothing is installed.
+#[boxed]
 pub async fn receive(
     mut stream: Box<dyn ChunkStream>,
     store: Arc<dyn StateStore>,

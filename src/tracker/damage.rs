@@ -12,7 +12,7 @@ use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_ipfs::Damage;
 use pinfold_state::store::Table;
 use std::sync::atomic::Ordering::Relaxed;
@@ -107,6 +107,7 @@ impl Inner {
 
 impl Tracker {
     /// Verifies the copy of a CID, if this peer has one. When this returns, a damaged copy no longer counts.
+    #[boxed]
     pub async fn verify(&self, cid: &Cid) -> Result<()> {
         let inner = &self.inner;
         let key = cid::key(cid);
@@ -137,6 +138,7 @@ impl Tracker {
     }
 
     /// How many of this peer's copies wait for a repair.
+    #[boxed]
     pub async fn damaged_copies(&self) -> Result<u64> {
         let inner = self.inner.clone();
         runtime::unblock(move || {
@@ -156,6 +158,7 @@ impl Tracker {
     }
 
     /// Returns when [`Tracker::take_tally`] may have something new.
+    #[boxed]
     pub async fn wait_tally(&self) {
         self.inner.untallied.grown.wait().await;
     }

@@ -9,7 +9,7 @@ use super::runner::Tracker;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Error;
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use std::fmt;
 use std::time::Duration;
 
@@ -78,6 +78,7 @@ impl NodePresence {
 
 impl Tracker {
     /// Probes the node, so that the statuses reported next reflect whether it is up.
+    #[boxed]
     pub async fn refresh(&self) {
         let inner = &self.inner;
         if inner.ipfs.away().is_some() {

@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_base::types::{StatusFilter, TrackerStatus};
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
@@ -213,6 +213,7 @@ impl Tracker {
 
     /// The local status of a CID. A pin that should be held is looked up in IPFS, so that an external unpin
     /// shows at once. If IPFS does not answer, the status reports that instead.
+    #[boxed]
     pub async fn status(&self, cid: &Cid) -> Result<StatusRow> {
         let (found, held) = self.inner.row_of(cid.to_bytes())?;
         if !held {
@@ -245,6 +246,7 @@ impl Tracker {
     ///
     /// # Errors
     /// Fails if IPFS does not answer, rather than returning a stale status.
+    #[boxed]
     pub async fn sync(&self, cid: &Cid) -> Result<StatusRow> {
         let key = cid.to_bytes();
         if self.inner.record(&key)?.is_some() {
@@ -256,6 +258,7 @@ impl Tracker {
 
     /// Compares everything with IPFS. Sends each changed or failed row to `found`, in key order, and stops if
     /// the receiver is dropped.
+    #[boxed]
     pub async fn sync_all(&self, found: async_channel::Sender<StatusRow>) -> Result<()> {
         scan::reconcile(&self.inner, Some(&found)).await
     }
@@ -268,6 +271,7 @@ impl Tracker {
     }
 
     /// Verifies the copy of a CID, retries any outstanding pin or unpin now, and returns the updated status.
+    #[boxed]
     pub async fn recover(&self, cid: &Cid) -> Result<StatusRow> {
         // Asking for the status compares with IPFS.
         self.status(cid).await?;
@@ -281,6 +285,7 @@ impl Tracker {
     /// Compares everything with IPFS, checks the embedded node for incomplete pins, and retries all
     /// outstanding work. Sends each requeued row to `found` with backpressure, and continues if the receiver
     /// is dropped.
+    #[boxed]
     pub async fn recover_all(&self, found: async_channel::Sender<StatusRow>) -> Result<()> {
         if let Some(node) = self.inner.ipfs.embedded() {
             node.find_incomplete(Pace::Full).await?;
@@ -310,6 +315,7 @@ impl Tracker {
     }
 
     /// Waits until that number exceeds `more_than`.
+    #[boxed]
     pub async fn wait_pinned(&self, more_than: u64) {
         while self.pinned() <= more_than {
             self.inner.pinned_news.wait().await;
@@ -317,6 +323,7 @@ impl Tracker {
     }
 
     /// Waits until a pin fails for lack of space.
+    #[boxed]
     pub async fn wait_refused(&self) {
         self.inner.out_of_space.wait().await;
     }
@@ -330,6 +337,7 @@ impl Tracker {
     }
 
     /// Stops all work; what runs is cancelled and found again at the next start.
+    #[boxed]
     pub async fn stop(&self) {
         let tasks: Vec<_> = self.inner.tasks.lock().drain(..).collect();
         for task in tasks {

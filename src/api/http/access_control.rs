@@ -18,7 +18,7 @@ use super::{local_user, RemoteAddress, Request};
 use hyper::{HeaderMap, Method};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_cluster::accounts::authority::is_nearby;
 use pinfold_cluster::Principal;
 use pinfold_config::{Api, HttpListener, LoginRule, PeerFolder};
@@ -120,6 +120,7 @@ impl AccessControl {
     /// Admits a request that requires the access level `who`. Returns the caller if they have logged in; the
     /// response must then go through [`Caller::bind`]. `pages` is `None` if every origin is allowed or the
     /// API checks origins itself.
+    #[boxed]
     pub async fn admit(
         &self,
         request: &mut Request,
@@ -191,6 +192,7 @@ impl AccessControl {
     }
 
     /// Authenticates the request; `None` if it is anonymous and no login is required.
+    #[boxed]
     pub async fn identify(
         &self,
         headers: &HeaderMap,
@@ -218,6 +220,7 @@ impl AccessControl {
     }
 
     /// Checks that the caller has the access level `who`.
+    #[boxed]
     pub async fn authorise(
         &self,
         caller: Option<&Caller>,
@@ -246,6 +249,7 @@ impl AccessControl {
     }
 
     /// Checks the credentials from the page's sign-in form.
+    #[boxed]
     pub async fn sign_in(
         &self,
         name: String,
@@ -260,6 +264,7 @@ impl AccessControl {
     }
 
     /// Checks a share link's password, throttled like a user's. The folder's socket needs none.
+    #[boxed]
     pub async fn check_link_password(
         &self,
         hash: &str,
@@ -286,6 +291,7 @@ impl AccessControl {
 
 /// Whether the request comes from a program of the user that the peer runs as, who can read its folder
 /// anyway.
+#[boxed]
 pub async fn is_peers_user(headers: &HeaderMap, remote: RemoteAddress) -> bool {
     match remote.0 {
         None => true,

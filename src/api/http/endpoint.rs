@@ -11,7 +11,7 @@ use hyper::header::{CONTENT_LENGTH, HOST};
 use hyper::http::request;
 use hyper::{Method, Request, StatusCode};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::tls::{self, ServerTrust};
 use smol::net::{unix::UnixStream, TcpStream};
 use std::fmt::Display;
@@ -71,6 +71,7 @@ impl Endpoint {
     }
 
     /// Connects, without starting TLS.
+    #[boxed]
     pub async fn connect(&self) -> io::Result<Box<dyn Connection>> {
         let descriptor = match &self.place {
             Address::Unix(path) => UnixStream::connect(path).await?.as_fd().try_clone_to_owned()?,
@@ -86,6 +87,7 @@ impl Endpoint {
     }
 
     /// Wraps the connection in TLS if the endpoint uses HTTPS.
+    #[boxed]
     pub async fn secure(
         &self,
         plain: Box<dyn Connection>,
@@ -96,6 +98,7 @@ impl Endpoint {
     }
 
     /// The server's certificate in DER, if `trust` accepts it.
+    #[boxed]
     pub async fn certificate(&self, trust: &ServerTrust) -> io::Result<Vec<u8>> {
         let none = || io::Error::other("it has no certificate");
         let Address::Tcp(host, _) = &self.place else { return Err(none()) };
@@ -104,6 +107,7 @@ impl Endpoint {
     }
 
     /// Sends one request, and returns the response's status and its body of at most `limit` bytes.
+    #[boxed]
     pub async fn exchange(
         &self,
         wire: Box<dyn Connection>,
@@ -123,6 +127,7 @@ impl Endpoint {
     }
 
     /// Like `exchange`, but on a new connection, without TLS or credentials.
+    #[boxed]
     pub async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
         let wire = self.connect().await.map_err(|error| Error::unavailable(error.to_string()))?;
         self.exchange(wire, Request::builder().method(method).uri(path), body, MAX_ANSWER).await

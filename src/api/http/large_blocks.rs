@@ -11,6 +11,7 @@ use cid::Cid;
 use futures::FutureExt as _;
 use pinfold_base::budget::{Reservation, BUDGET};
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_ipfs::unixfs::BlockGetter;
 use smol::lock::{Mutex, Semaphore, SemaphoreGuard};
 use std::future::Future;
@@ -46,6 +47,7 @@ impl BlockMemory {
 impl RequestMemory {
     /// Waits until the request may hold blocks of this length: the one that is being sent, and the one
     /// before.
+    #[boxed]
     pub async fn reserve_for_blocks(&self, length: usize) -> Result<()> {
         let (own, bytes) = (self.blocks(), (length / STEP * STEP * 2).saturating_sub(DOWNLOAD));
         if bytes <= own.bytes() {

@@ -14,7 +14,7 @@ use hyper::StatusCode;
 use parking_lot::Mutex;
 use pinfold_base::budget::{self, Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::Chunker;
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -139,6 +139,7 @@ impl RequestMemory {
     }
 
     /// Resizes the reservation. It is released before waiting, so that requests cannot deadlock.
+    #[boxed]
     pub async fn reserve(&self, bytes: usize) -> Result<()> {
         if self.try_reserve(bytes) {
             return Ok(());

@@ -16,8 +16,8 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
 use pinfold_base::runtime::Timer;
+use pinfold_base::runtime::{self, boxed};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -117,6 +117,7 @@ impl Body {
     ///
     /// # Errors
     /// [`pinfold_base::Kind::TooLarge`] beyond the limit, or the stream's own error.
+    #[boxed]
     pub async fn collect(mut self, limit: usize) -> Result<Bytes> {
         let mut all = BytesMut::new();
         while let Some(data) = self.next().await {

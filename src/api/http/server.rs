@@ -29,7 +29,7 @@ use hyper::server::conn::http1;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
 use pinfold_config::HttpLimits;
 use std::collections::HashMap;
@@ -207,6 +207,7 @@ impl Server {
     ///
     /// # Errors
     /// Names the address that could not be bound, and why. No socket is left open.
+    #[boxed]
     pub async fn bind(config: ServerConfig, service: Arc<dyn Service>) -> Result<Server> {
         let mut listeners = Vec::new();
         for text in &config.listen {
@@ -275,6 +276,7 @@ impl Server {
     ///
     /// Anything that arrived before is still served: connections in the kernel's backlog, and requests on
     /// keep-alive connections ([`LINGER`]), whose responses carry `Connection: close`.
+    #[boxed]
     pub async fn close(mut self, limit: Duration) {
         drop(self.stop.take());
         for task in self.accepting.drain(..) {

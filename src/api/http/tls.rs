@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::text;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::tls::{has_aes, provider, Validity};
 use pinfold_config::PeerFolder;
 use std::os::unix::fs::MetadataExt;
@@ -90,6 +90,7 @@ impl std::fmt::Debug for TlsFiles {
 
 impl TlsFiles {
     /// [`TlsFiles::open`] for the files that a section of the configuration names; `None` when it names none.
+    #[boxed]
     pub async fn of(
         what: &str,
         folder: &PeerFolder,
@@ -103,6 +104,7 @@ impl TlsFiles {
     }
 
     /// Loads the pair for the API named `what`, warns of problems, and starts watching the files.
+    #[boxed]
     pub async fn open(what: &str, certificate: &Path, key: &Path) -> Result<TlsFiles> {
         let (what, certificate, key) = (what.to_owned(), certificate.to_owned(), key.to_owned());
         let tls = runtime::unblock(move || {
@@ -119,6 +121,7 @@ impl TlsFiles {
     }
 
     /// The acceptor for the next handshake, after checking the files if that is due.
+    #[boxed]
     pub async fn acceptor(&self) -> TlsAcceptor {
         let due = self.inner.state.lock().last_check.elapsed() >= MIN_CHECK_INTERVAL;
         if due {

@@ -154,7 +154,7 @@ impl Rest {
         if shown.is_some() && shown != file.node.cid() {
             return Err(Error::invalid("the file has changed since this preview was made: make a new one"));
         }
-        Box::pin(files.set_preview(&file, &picture)).await.map(|()| no_content())
+        files.set_preview(&file, &picture).await.map(|()| no_content())
     }
 
     /// Decides where an upload goes. `into=FOLDER` requires the file tree. `tree=true` and `replace=NAME`
@@ -197,7 +197,7 @@ impl Rest {
         } else if let Some(own) = own.as_ref().filter(|_| takes_name && self.cluster.local().has_claims()) {
             files.make_folders(&path, FolderForm::default()).await?;
             files.target_in(&path, OnConflict::Refuse)?;
-            Box::pin(files.convert_name(name, &files.get(&path)?, own)).await?;
+            files.convert_name(name, &files.get(&path)?, own).await?;
             current = files.find(&whole)?.map(|node_path| node_path.node.expected());
         } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
             || takes_name && files.pins()?.holder_of(name).await?.is_some()

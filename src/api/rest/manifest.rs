@@ -36,7 +36,7 @@ impl Rest {
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
         if let Some(cid) = call.query.get("cid").map(decode_cid).transpose()? {
             let count = call.query.number("files")?.unwrap_or(0);
-            Box::pin(files.finish_merge(&files.get(&path)?, cid, count, &add_options(&call.query)?)).await?;
+            files.finish_merge(&files.get(&path)?, cid, count, &add_options(&call.query)?).await?;
         }
         files.touch(&path, entries).await.map(|()| no_content())
     }

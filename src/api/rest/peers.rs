@@ -48,7 +48,7 @@ impl Rest {
         let shows_progress = switch(call, "progress")?;
         self.audit_board(call, if is_stolen { "ban" } else { "remove" }, &peer).await;
         let progress = if is_stolen {
-            let removal = Box::pin(self.cluster.membership().peer_stolen(peer));
+            let removal = self.cluster.membership().peer_stolen(peer);
             let message = self.cluster.placement().lost_by(removal, peer, &call.principal.viewer).await?;
             stream::iter([Ok(MoveProgress { done: true, message, ..MoveProgress::default() })]).boxed()
         } else if shows_progress {

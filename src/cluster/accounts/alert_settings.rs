@@ -3,6 +3,7 @@
 use super::users::AccountService;
 use crate::{AuditLog, Principal};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_state::{AlertSecret, Command};
 use serde::{Deserialize, Serialize};
 use ureq::http::Uri;
@@ -121,6 +122,7 @@ impl AccountService {
         Ok(self.alert_settings()?.unwrap_or_default().masked())
     }
 
+    #[boxed]
     pub async fn set_alert_settings(&self, by: &Principal, new: AlertSettings) -> Result<()> {
         by.check_admin("change where alerts go")?;
         let settings = new.unmasked(self.alert_settings().ok().flatten().unwrap_or_default())?;

@@ -8,6 +8,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::{FolderAccess, TokenInfo};
 use pinfold_state::roster::{Grant, Roster, RosterChange, Token, TokenScope};
 use pinfold_state::timers::TimerTarget;
@@ -83,6 +84,7 @@ impl AccountService {
     }
 
     /// A user's token is revoked by any change to that user, and never has more rights than the user.
+    #[boxed]
     pub async fn add_token(&self, by: &Principal, new: NewToken) -> Result<TokenInfo> {
         self.local.check_writable()?;
         if new.life.is_some_and(|life| life.as_secs() == 0 || life > MAX_LIFE) {
@@ -167,6 +169,7 @@ impl AccountService {
     }
 
     /// If `pinfold login` created the caller's token, revokes it but keeps its links. Returns whether it did.
+    #[boxed]
     pub async fn log_out(&self, by: &Principal) -> Result<bool> {
         let roster = self.local.accounts().roster()?;
         let own = roster.tokens.iter().find(|(_, token)| Some(token.secret) == by.author.token);
@@ -178,6 +181,7 @@ impl AccountService {
         Ok(true)
     }
 
+    #[boxed]
     pub async fn remove_token(&self, by: &Principal, name: &str) -> Result<()> {
         self.local.check_writable()?;
         let key = fold(name);

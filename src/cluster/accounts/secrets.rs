@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::roster::{Fingerprint, RosterChange};
@@ -80,6 +80,7 @@ impl SecretService {
     }
 
     /// Commits a change, and waits for the reachable boards to apply it.
+    #[boxed]
     pub(crate) async fn change_roster(&self, change: RosterChange) -> Result<()> {
         self.commit_and_spread(Command::Roster(change)).await
     }
@@ -106,11 +107,13 @@ impl SecretService {
     }
 
     /// Commits a command that has the fingerprint of a new secret.
+    #[boxed]
     pub(crate) async fn commit_secret(&self, secret: String, command: Command) -> Result<()> {
         self.commit_secrets(vec![secret], command).await
     }
 
     /// The same for several secrets.
+    #[boxed]
     pub(crate) async fn commit_secrets(&self, secrets: Vec<String>, command: Command) -> Result<()> {
         self.local.consensus().majority().await?;
         self.local.consensus().check_version(command.needs())?;

@@ -10,7 +10,7 @@ use crate::naming;
 use async_trait::async_trait;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_state::{version, AddressChange, CertificateSecret, Command, SharedAddress};
 use std::sync::Arc;
@@ -32,6 +32,7 @@ impl AccountService {
 
     /// Issues a certificate if the cluster has none for its present authority and addresses. Only the leader
     /// renews one because of its dates: two boards with different clocks would keep replacing each other's.
+    #[boxed]
     pub async fn renew_shared_certificate(&self) -> Result<()> {
         let local = &self.local;
         if local.cluster_version() < version::SHARED_ADDRESS || local.consensus.leader().is_none() {

@@ -14,7 +14,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::Name;
 use pinfold_base::password::{Password, PasswordHash};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{FolderAccess, Role, UserInfo};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_state::roster::{RosterChange, Token, User};
@@ -85,6 +85,7 @@ impl AccountService {
         AuditLog(&self.local).record(by, action).await;
     }
 
+    #[boxed]
     pub async fn users(self: &Arc<Self>) -> Result<Vec<UserInfo>> {
         let (roster, files) = (self.local.accounts().roster()?, self.files.view(Principal::board()));
         let service = self.clone();
@@ -108,6 +109,7 @@ impl AccountService {
         .await
     }
 
+    #[boxed]
     pub async fn add_user(
         &self,
         by: &Principal,
@@ -155,6 +157,7 @@ impl AccountService {
 
     /// Imports a user from service.json, keeping their tokens valid. `written` is the password as it appears
     /// there. Several boards may import the same user.
+    #[boxed]
     pub async fn import_user(&self, name: &str, written: &str, read_only: bool) -> Result<()> {
         let name = login::name(name)?;
         let given = Password::parse(written)?;
@@ -186,6 +189,7 @@ impl AccountService {
 
     /// Ends the user's sessions and tokens. Everyone may change their own password. Returns the names of the
     /// named tokens that have ended.
+    #[boxed]
     pub async fn change_user(
         &self,
         by: &Principal,
@@ -237,6 +241,7 @@ impl AccountService {
         self.local.accounts().roster()?.check_other_admin(key).map(|()| true)
     }
 
+    #[boxed]
     pub async fn remove_user(&self, by: &Principal, name: &str, disposal: FolderDisposal) -> Result<()> {
         by.check_admin("remove users")?;
         self.local.check_writable()?;
@@ -291,6 +296,7 @@ impl AccountService {
     }
 
     /// Ends one session, which would be valid until `expires`.
+    #[boxed]
     pub async fn sign_out(&self, name: &str, session: u64, expires: i64) -> Result<()> {
         self.secrets
             .change_roster(RosterChange::SignOut {
@@ -302,17 +308,20 @@ impl AccountService {
             .await
     }
 
+    #[boxed]
     pub async fn sign_out_everywhere(&self, name: &str) -> Result<()> {
         self.secrets.change_roster(RosterChange::SignOutEverywhere { key: fold(name) }).await
     }
 
     /// Sets the password of a link that was just created as password-protected.
+    #[boxed]
     pub async fn set_link_password(&self, link: EntryId, password: &str) -> Result<()> {
         let hash = hash(login::password(password)?).await?;
         self.secrets.add_secret(hash, |password| RosterChange::SetLinkPassword { link, password }).await
     }
 
     /// The certificate authority; the first board that needs one creates it.
+    #[boxed]
     pub async fn authority(&self) -> Result<CertificateAuthority> {
         if self.local.is_witness() {
             return Err(Error::forbidden(
@@ -329,6 +338,7 @@ impl AccountService {
     }
 
     /// Replaces the certificate authority by one with an intermediate.
+    #[boxed]
     pub async fn renew_authority(&self, by: &Principal) -> Result<()> {
         by.check_admin("replace the certificate authority")?;
         self.local.consensus().check_version(pinfold_state::version::ROLES)?;
@@ -338,6 +348,7 @@ impl AccountService {
     }
 
     /// Replaces the certificate authority, if there is one.
+    #[boxed]
     pub(crate) async fn replace_authority(&self) -> Result<()> {
         if self.local.accounts().roster()?.authority.is_some() {
             self.create_authority(true).await?;

@@ -7,6 +7,7 @@ use crate::accounts::fingerprint;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime::boxed;
 use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
 use pinfold_state::tree::{EntryId, Lookup as _, StoredCid};
@@ -54,6 +55,7 @@ impl AccountsReport {
 
 impl BackupService {
     /// Adds what the cluster lacks; without `apply`, only reports it.
+    #[boxed]
     pub async fn restore_accounts(&self, saved: &SavedAccounts, apply: bool) -> Result<AccountsReport> {
         self.local.check_writable()?;
         self.local.catch_up().await?;

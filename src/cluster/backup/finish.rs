@@ -49,7 +49,7 @@ impl BackupService {
             }
         }
         if has_versions && self.local.has_claims() {
-            report.converted = Box::pin(self.files.view(by).convert_paths(true)).await?;
+            report.converted = self.files.view(by).convert_paths(true).await?;
         }
         Ok(report)
     }

@@ -20,6 +20,7 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{ListEntry, MAX_ENTRY};
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::{TrackerStatus, PUBLIC_KEY};
 use pinfold_ipfs::{car, unixfs};
 
@@ -126,6 +127,7 @@ struct PinRestore {
 
 impl BackupService {
     /// Handles the parts of `POST /restore/pins`.
+    #[boxed]
     pub async fn restore_pins(
         self: &Arc<Self>,
         by: Principal,

@@ -11,7 +11,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::json;
 use pinfold_state::public::{FollowedNames, PublicSettings};
 use pinfold_state::roster::{Fingerprint, Roster};
@@ -41,6 +41,7 @@ const PRIVATE: &str =
 impl BackupService {
     /// The lines of a backup with what the caller may see: a [`BackupHeader`], the pin list, and
     /// [`ExtraLine`]s.
+    #[boxed]
     pub async fn backup(
         self: &Arc<Self>,
         by: &Principal,
@@ -66,6 +67,7 @@ impl BackupService {
     }
 
     /// The answer for the pin of a file is that for a CID without any pin, so it shows nothing private.
+    #[boxed]
     pub async fn pasts(&self, by: &Principal, pins: Vec<Cid>) -> Result<Vec<PinPast>> {
         by.check_unlimited()?;
         self.pins.unfetched_check().pasts(pins).await

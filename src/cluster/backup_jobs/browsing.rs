@@ -8,6 +8,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{EntryId, Viewer, DERIVED_IDS, ROOT};
@@ -57,6 +58,7 @@ impl ListedBackup {
 }
 
 impl BackupJobService {
+    #[boxed]
     pub async fn places(
         &self,
         by: &Principal,
@@ -68,6 +70,7 @@ impl BackupJobService {
         self.ask(board, &PLACES, &also.or(scheduled)).await
     }
 
+    #[boxed]
     pub async fn saved_files(&self, by: &Principal, board: PeerId, at: BackupPath) -> Result<SavedListing> {
         by.check_admin("look into backups")?;
         self.ask(board, &FILES, &(at, by.viewer.clone())).await

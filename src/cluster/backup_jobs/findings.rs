@@ -5,6 +5,7 @@ use super::{BackupJobService, DISK_TIMEOUT};
 use crate::rpc::Handlers;
 use crate::{AuditLog, Principal};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use pinfold_state::backup_schedule::{BackupFindings, ScheduleChange, ScheduleRecord};
 use pinfold_state::version;
@@ -22,6 +23,7 @@ impl BackupJobService {
     }
 
     /// Records what a command has found or changed in the scheduled folder.
+    #[boxed]
     pub async fn review_findings(&self, by: &Principal, dropped: Option<u64>) -> Result<()> {
         by.check_admin("review backups")?;
         let schedule = self.current_record().await?.schedule;

@@ -8,7 +8,7 @@ use crate::{AuditLog, Principal, PEER_TIMEOUT};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
-use pinfold_base::runtime::Notify;
+use pinfold_base::runtime::{boxed, Notify};
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::Viewer;
 use pinfold_state::Member;
@@ -92,12 +92,14 @@ pub(super) fn answers(calls: &Handlers<'_, BackupJobService>) {
 
 impl BackupJobService {
     /// Starts a backup, or returns the one that is already running.
+    #[boxed]
     pub async fn back_up_now(&self, by: &Principal) -> Result<BackupJob> {
         by.check_admin("start a backup")?;
         let record = self.current_record().await?;
         self.ask(parse_board(&record.schedule.peer)?, &START, &JobOrder::Backup).await
     }
 
+    #[boxed]
     pub async fn start_restore(
         &self,
         by: &Principal,
@@ -124,6 +126,7 @@ impl BackupJobService {
     }
 
     /// The running or last job of each board in reach, without its result.
+    #[boxed]
     pub async fn jobs(&self, by: &Principal) -> Result<Vec<BackupJob>> {
         by.check_admin("see backup jobs")?;
         let members = self.local.consensus.members();
@@ -134,11 +137,13 @@ impl BackupJobService {
             .collect())
     }
 
+    #[boxed]
     pub async fn job(&self, by: &Principal, board: PeerId, id: &str) -> Result<BackupJob> {
         by.check_admin("see backup jobs")?;
         self.ask(board, &RESULT, &(id.to_owned(), by.viewer.clone())).await
     }
 
+    #[boxed]
     pub async fn stop_job(&self, by: &Principal, board: PeerId, id: &str) -> Result<()> {
         by.check_admin("stop a backup or restore")?;
         self.ask(board, &STOP, &id.to_owned()).await

@@ -6,6 +6,7 @@ use crate::{AuditLog, Principal};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
+use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_net::rpc::Method;
 use pinfold_state::backup_schedule::{BackupSchedule, ScheduleChange, MAX_KEPT};
@@ -75,6 +76,7 @@ impl MarkRequest {
 
 impl BackupJobService {
     /// Also starts a backup, unless the last one into this folder was good.
+    #[boxed]
     pub async fn set_schedule(&self, by: &Principal, request: ScheduleRequest) -> Result<()> {
         by.check_admin("schedule backups")?;
         self.local.catch_up().await?;
@@ -117,6 +119,7 @@ impl BackupJobService {
     }
 
     /// The backups stay on their disk.
+    #[boxed]
     pub async fn clear_schedule(&self, by: &Principal) -> Result<()> {
         by.check_admin("turn off backups")?;
         self.local.catch_up().await?;

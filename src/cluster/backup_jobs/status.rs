@@ -5,6 +5,7 @@ use crate::{names, Problem, ProblemKind};
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_state::backup_schedule::{
     BackupFindings, BackupSchedule, FailedBackup, FlaggedBackup, GoodBackup, ScheduleRecord,
@@ -33,6 +34,7 @@ pub struct BackupStatus {
 
 impl BackupJobService {
     /// `None` without a schedule.
+    #[boxed]
     pub async fn status(&self) -> Result<Option<BackupStatus>> {
         let Some(mut record) = self.record()? else { return Ok(None) };
         let members = self.local.consensus.members();

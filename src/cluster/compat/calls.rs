@@ -5,6 +5,7 @@ use crate::LocalPeer;
 use futures::StreamExt as _;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_net::rpc::{Method, Rpc};
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub(crate) fn assume_verified(local: &LocalPeer, peer: &PeerId, count: usize) ->
 }
 
 /// Runs a garbage collection on a board before 0.19, which cannot decide for itself whether one is due.
+#[boxed]
 pub(crate) async fn collect_garbage(rpc: &Rpc, board: PeerId) -> Result<()> {
     rpc.each(board, &GC, &()).await?.stream().count().await;
     Ok(())

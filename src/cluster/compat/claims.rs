@@ -6,11 +6,13 @@ use crate::pins::PinService;
 use crate::{LocalPeer, PinOptions};
 use cid::Cid;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_state::tree::{Lookup as _, Op, StoredCid};
 use pinfold_state::{Pin, RequestId};
 
 /// Applies the options of an upload to the existing pin of its CID. Unset options are kept. `has_copies` says
 /// whether the client gave a number of copies.
+#[boxed]
 pub(crate) async fn amend_record(
     local: &LocalPeer,
     pins: &PinService,
@@ -32,7 +34,7 @@ pub(crate) async fn amend_record(
         return Ok((pin, Vec::new()));
     }
     let take_over = old.only_requested.then_some(Op::TakeOver(StoredCid(pin.cid), 0));
-    let pin = Box::pin(pins.pin_uploaded(pin, options.keep)).await?;
+    let pin = pins.pin_uploaded(pin, options.keep).await?;
     Ok((pin, take_over.into_iter().chain([Op::Review]).collect()))
 }
 
@@ -50,6 +52,7 @@ pub(crate) fn widening_ops(local: &LocalPeer, pin: &Pin) -> Result<Vec<Op>> {
 
 /// Ends the requests and the plain pin one by one, because an unpin would make older boards delete the files
 /// too. Returns the previous record, or `None` if only files kept the pin.
+#[boxed]
 pub(crate) async fn unpin_sparing_files(pins: &PinService, cid: Cid, record: Pin) -> Result<Option<Pin>> {
     let requests = record.requests.iter().map(|request| request.id);
     for id in requests.chain((!record.only_requested).then_some(0)) {

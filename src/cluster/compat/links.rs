@@ -4,12 +4,15 @@
 use crate::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_state::{links, Command, LinkChange, ShareLink};
 
+#[boxed]
 pub(crate) async fn create(local: &LocalPeer, link: ShareLink) -> Result<()> {
     local.consensus.propose(Command::Link(LinkChange::Give(link))).await.map(drop)
 }
 
+#[boxed]
 pub(crate) async fn revoke(local: &LocalPeer, id: u64) -> Result<()> {
     local.consensus.propose(Command::Link(LinkChange::TakeBack(id))).await.map(drop)
 }

@@ -5,7 +5,7 @@ use crate::files::uploads::add::{BlockBatch, GcGuard};
 use crate::files::FileService;
 use crate::PEER_TIMEOUT;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::{Bidirectional, Call, Method};
 use std::time::Duration;
@@ -17,6 +17,7 @@ pub(crate) const BLOCKS: Method<Bidirectional, Bidirectional> =
 const HOLD_TIME: Duration = Duration::from_secs(600);
 
 /// The holder's side of [`BLOCKS`].
+#[boxed]
 pub(crate) async fn serve(service: &FileService, ipfs: &dyn Ipfs, call: &mut Call) -> Result<()> {
     let hold = GcGuard::begin(service).await?;
     let mut writer = hold.writer(ipfs);

@@ -10,6 +10,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{too_deep, MAX_DEPTH};
 use pinfold_base::input::raw;
+use pinfold_base::runtime::boxed;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::PbNode;
 use pinfold_ipfs::unixfs::{
@@ -91,6 +92,7 @@ impl Files {
 
     /// The DAG of any node. A modified folder's blocks are built on this peer and last until the next garbage
     /// collection.
+    #[boxed]
     pub async fn content(&self, node: &Node) -> Result<ImportedDag> {
         let mut sink = LocalSink { ipfs: self.service.local.ipfs().clone(), blocks: Vec::new() };
         let done = self.build(node, &mut sink).await?;
@@ -112,12 +114,13 @@ impl Files {
     }
 
     /// Gives existing content a place in the tree.
+    #[boxed]
     pub async fn link(&self, cid: Cid, target: &WriteTarget) -> Result<PlacedEntry> {
         self.principal.check_admin("reach content by its CID")?;
         let subtree = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
         let pin = self.service.pins.described(cid, &self.pin_options(target)?)?;
         let pin = Box::pin(self.placed_with_content(pin)).await?;
-        Box::pin(self.insert_subtree(self.claim_ops(&pin)?, subtree, target, false)).await
+        self.insert_subtree(self.claim_ops(&pin)?, subtree, target, false).await
     }
 
     /// Entries for everything in a DAG, all kept by the pin of its root.

@@ -4,17 +4,20 @@ use super::place::IncomingEntry;
 use super::{new_entry, new_id, Files, OnConflict, PlacedEntry, WriteTarget};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime::boxed;
 use pinfold_state::tree::{EntryId, EntryKind, Folder, FolderForm, Lookup as _, NodePath, Op, Viewer, ROOT};
 
 /// Maximum attempts at a copy, which restarts if a pin of its source disappears.
 const COPY_ATTEMPTS: usize = 3;
 
 impl Files {
+    #[boxed]
     pub async fn make_folder(&self, target: &WriteTarget, folder: Folder) -> Result<PlacedEntry> {
         self.place(&[], &IncomingEntry::created(new_entry("", EntryKind::Folder(folder))?), target).await
     }
 
     /// Creates whichever folders of a path are missing.
+    #[boxed]
     pub async fn make_folders(&self, path: &TreePath, form: FolderForm) -> Result<()> {
         let exists = |path: &TreePath| {
             Ok::<_, Error>(self.find(path)?.is_some_and(|node_path| node_path.node.is_folder()))
@@ -38,6 +41,7 @@ impl Files {
         Ok(())
     }
 
+    #[boxed]
     pub async fn rename(&self, from: NodePath, to: &WriteTarget) -> Result<PlacedEntry> {
         self.check_movable(&from, to.folder)?;
         let first = self.check_destination(&from, to)?;
@@ -53,6 +57,7 @@ impl Files {
     }
 
     /// Copies records; the content is shared. Unless `deep`, a folder's copy is empty.
+    #[boxed]
     pub async fn copy(&self, from: &NodePath, to: &WriteTarget, deep: bool) -> Result<PlacedEntry> {
         let mut from = from.clone();
         let mut attempts = 1;
@@ -106,6 +111,7 @@ impl Files {
     }
 
     /// Moves something to Removed.
+    #[boxed]
     pub async fn trash(&self, what: &NodePath) -> Result<()> {
         self.check_removable(what)?;
         self.commit(vec![Op::Remove { what: what.node.expected(), replaced: false }]).await
@@ -113,6 +119,7 @@ impl Files {
 
     /// Like `trash`, for the network drive. Metadata files that a Mac wrote for itself are deleted
     /// permanently.
+    #[boxed]
     pub async fn remove(&self, what: &NodePath) -> Result<()> {
         self.check_removable(what)?;
         if Box::pin(self.remove_as_version(what)).await? {

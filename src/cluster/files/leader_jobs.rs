@@ -56,7 +56,7 @@ impl LeaderJob {
             LeaderJob::Update => {
                 files.purge().await?;
                 Box::pin(files.review()).await?;
-                Box::pin(files.make_homes()).await
+                files.make_homes().await
             }
             LeaderJob::CheckClaims => Box::pin(files.check_claims()).await,
             LeaderJob::SplitPins { seen } => Box::pin(files.settle_bundles(seen)).await,

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::random;
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::Viewer;
 use serde::{Deserialize, Serialize};
@@ -130,6 +131,7 @@ fn here(service: &FileService, path: &TreePath, request: LockRequest) -> Result<
 
 impl Files {
     /// Sends a request to the leader and returns the resulting locks.
+    #[boxed]
     pub async fn locks(&self, path: &TreePath, request: LockRequest) -> Result<Locks> {
         match self
             .service

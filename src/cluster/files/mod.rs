@@ -66,6 +66,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::AccessLevel;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
@@ -254,6 +255,7 @@ impl Files {
     }
 
     /// Catches up with a majority. Call this before reading the entries that a write depends on.
+    #[boxed]
     pub async fn prepare(&self) -> Result<()> {
         self.service.local.check_writable()?;
         self.service.local.consensus().majority().await?;

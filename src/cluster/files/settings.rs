@@ -6,7 +6,7 @@ use crate::Principal;
 use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{
     opens_wider, EntryId, EntrySetting, FolderForm, Lookup as _, NodePath, Op, ReplicationFactors, Viewer,
@@ -43,6 +43,7 @@ fn described(setting: &EntrySetting) -> Option<(&'static str, String)> {
 
 impl Files {
     /// Applies settings. Returns notes for the user about their side effects.
+    #[boxed]
     pub async fn set(&self, what: &NodePath, settings: Vec<EntrySetting>) -> Result<Vec<String>> {
         self.check_write(what)?;
         let mut ops = Vec::new();
@@ -117,6 +118,7 @@ impl Files {
 
     /// Finds or creates the folder for a new token, which appears in permissions as `name`. With
     /// `is_private`, only the token and the caller get access.
+    #[boxed]
     pub(crate) async fn folder_for_token(
         &self,
         path: &TreePath,

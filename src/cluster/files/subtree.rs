@@ -9,6 +9,7 @@ use crate::MAX_ENTRIES;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
+use pinfold_base::runtime::boxed;
 use pinfold_base::spill::{FingerprintSet, Sorter};
 use pinfold_base::types::RenamedPath;
 use pinfold_state::tree::{
@@ -37,6 +38,7 @@ pub(crate) struct Subtree {
 
 impl Subtree {
     /// Adds an entry, and returns its name. Names that differ only in their Unicode form are numbered.
+    #[boxed]
     pub(crate) async fn add(&mut self, folder: EntryId, mut entry: Entry) -> Result<String> {
         if self.below.count() >= MAX_ENTRIES {
             return Err(Error::too_large(format!(
@@ -134,6 +136,7 @@ impl Files {
     }
 
     /// Puts a subtree into the tree, after the operations in `first`.
+    #[boxed]
     pub(crate) async fn insert_subtree(
         &self,
         first: Vec<Op>,

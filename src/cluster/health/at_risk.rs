@@ -13,7 +13,7 @@ use futures::future::join_all;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::{EntryId, Lookup as _, NodePath, Viewer, REMOVED, ROOT};
 use pinfold_state::{Pin, PinMode};
@@ -73,6 +73,7 @@ struct RiskSearch {
 
 impl HealthService {
     /// The files that pass the filter and that its viewer may see, grouped by the pin that keeps them.
+    #[boxed]
     pub async fn files_at_risk(
         self: &Arc<Self>,
         filter: RiskFilter,

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -153,6 +153,7 @@ fn is_hopeless(copies: CopyCounts, age: Duration) -> bool {
 
 impl HealthService {
     /// The health of the content, without the CIDs of files that the caller may not see.
+    #[boxed]
     pub async fn content_health_for(&self, by: &Principal) -> Result<ContentHealth> {
         by.check_unlimited()?;
         let (files, mut health) = (self.files.view(by.clone()), self.content_health().await?);

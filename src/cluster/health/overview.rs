@@ -9,6 +9,7 @@ use crate::{BoardLeftovers, BoardVitals, ContentHealth, Principal, UnfetchedPins
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_base::types::{has_local_majority, ConsensusHealth, MemberHealth};
 use serde::{Deserialize, Serialize};
@@ -153,11 +154,13 @@ impl Overview {
 
 impl HealthService {
     /// `GET /overview`, without history.
+    #[boxed]
     pub async fn overview(&self, by: &Principal) -> Result<Overview> {
         self.overview_with(by, false).await
     }
 
     /// The overview, optionally with the history for the boards' graphs.
+    #[boxed]
     pub async fn overview_with(&self, by: &Principal, history: bool) -> Result<Overview> {
         let (content, wrong_clocks, health, separated, leftovers, backup, vitals) = futures::join!(
             self.content_health_for(by),
@@ -166,7 +169,7 @@ impl HealthService {
             self.recovery.separated(),
             self.placement.boards_with_leftovers(0),
             Box::pin(self.backup_jobs.status()),
-            Box::pin(self.vitals(history))
+            self.vitals(history)
         );
         let mut content = content?;
         match &mut content.zone_backlog {

@@ -8,7 +8,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::elsewhere;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{ConnectGraph, ConsensusHealth, IdResponse, IpfsIdJson, MemberHealth};
 use pinfold_net::rpc::Method;
 use pinfold_state::{content_key, Member, RaftRole};
@@ -43,6 +43,7 @@ pub(crate) fn answers(calls: &Handlers<'_, HealthService>) {
 
 impl HealthService {
     /// `GET /id`; never fails because IPFS is down.
+    #[boxed]
     pub async fn id(&self) -> IdResponse {
         let me = self.local.me;
         let members = self.local.consensus.members();
@@ -73,6 +74,7 @@ impl HealthService {
     }
 
     /// `GET /peers`: every member, this one first; unreachable ones with `error`.
+    #[boxed]
     pub async fn peers(self: &Arc<Self>) -> Result<BoxStream<'static, Result<IdResponse>>> {
         let mut members = self.local.consensus.members();
         members.sort_by_key(|m| m.peer_id != self.local.me);
@@ -109,6 +111,7 @@ impl HealthService {
     }
 
     /// `POST /peers`: only returns the peer's identity. A peer becomes a member through `pinfold join`.
+    #[boxed]
     pub async fn peer_add(&self, peer: PeerId) -> Result<IdResponse> {
         let member = self.local.consensus.members().into_iter().find(|m| m.peer_id == peer);
         let member = member.ok_or_else(|| {
@@ -185,6 +188,7 @@ impl HealthService {
     }
 
     /// Who is connected to whom.
+    #[boxed]
     pub async fn graph(&self) -> Result<ConnectGraph> {
         let mut graph = ConnectGraph { cluster_id: self.local.me.to_string(), ..ConnectGraph::default() };
         let members = self.local.consensus.members();

@@ -5,7 +5,7 @@ use crate::metrics::SHORTEST_PAUSE;
 use crate::monitor::{MetricReading, Ping, MAX_VALUE, PING};
 use async_trait::async_trait;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::slow_disk::OpenedSignal;
 use pinfold_state::version;
@@ -17,6 +17,7 @@ const IPFS_ID_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl HealthService {
     /// Sends the ping to all members, along with the drained and content-away readings.
+    #[boxed]
     pub(crate) async fn ping_all(&self) {
         let mut reading = vec![self.ping().await];
         reading.extend(self.placement.drained());

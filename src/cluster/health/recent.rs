@@ -5,6 +5,7 @@ use super::HealthService;
 use crate::ContentHealth;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_state::Member;
 use std::time::{Duration, Instant};
 
@@ -47,11 +48,13 @@ impl CachedSurvey {
 
 impl HealthService {
     /// A new survey with time for all pins.
+    #[boxed]
     pub(crate) async fn full_content_health(&self) -> Result<ContentHealth> {
         self.survey_content(&[], FULL_LIMIT).await
     }
 
     /// A recent survey of copies and store usage. Concurrent callers wait for the same survey.
+    #[boxed]
     pub(crate) async fn content_health(&self) -> Result<ContentHealth> {
         let answering = self.local.answering_members().await;
         let mut last = self.last_survey.lock().await;

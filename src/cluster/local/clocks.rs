@@ -10,6 +10,7 @@ use futures::future::join_all;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Error;
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
@@ -38,12 +39,14 @@ pub(crate) fn answers(calls: &Handlers<'_, LocalPeer>) {
 
 impl LocalPeer {
     /// The clocks of all other members, asked at once.
+    #[boxed]
     pub async fn clocks(&self) -> Vec<MemberClock> {
         self.clocks_of(self.consensus.members()).await
     }
 
     /// The members that answer a call right now, this peer included. The connection to an unplugged board
     /// lingers, so being connected is not enough.
+    #[boxed]
     pub(crate) async fn answering_members(&self) -> Vec<PeerId> {
         let connected = self.consensus.members().into_iter().filter(|member| self.consensus.answers(member));
         let asked = connected.map(|Member { peer_id, .. }| async move {

@@ -7,7 +7,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::{unixfs, FilePage, StoreUnavailable};
 use pinfold_state::public::PublicSettings;
 use pinfold_state::tree::{Lookup as _, Tree, REMOVED, ROOT};
@@ -32,6 +32,7 @@ impl LocalPeer {
     /// The size of each CID according to its root block: the content of a file, or all blocks below a folder.
     /// A block that is missing here is fetched from other boards if its flag is set. `None` if it does not
     /// arrive in time.
+    #[boxed]
     pub(crate) async fn sizes_of(&self, wanted: &[(Cid, bool)]) -> Vec<Option<u64>> {
         let until = Instant::now() + ROOT_BLOCKS_TIMEOUT;
         let size = |cid: Cid, fetch: bool| async move {
@@ -111,6 +112,7 @@ impl LocalPeer {
     /// Waits until local reads reflect everything committed so far. Call it before refusing or skipping a
     /// write because of local state: a change that another peer has just acknowledged may not have arrived
     /// yet.
+    #[boxed]
     pub async fn catch_up(&self) -> Result<()> {
         self.consensus.read_index().await
     }
@@ -119,6 +121,7 @@ impl LocalPeer {
     ///
     /// # Errors
     /// NotFound `pin is not part of the pinset`.
+    #[boxed]
     pub(crate) async fn allocation(&self, cid: &Cid) -> Result<Pin> {
         self.find(cid)?.ok_or_else(|| Error::not_found(NOT_PINNED))
     }

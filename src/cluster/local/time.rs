@@ -10,6 +10,7 @@ use super::clocks::MemberClock;
 use super::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_state::RaftRole;
 
 /// A clock that is off by more than this many seconds may not set expiries. Normal drift between
@@ -41,6 +42,7 @@ impl LocalPeer {
 
     /// The time to use for removing content. If there are other voters, a peer never trusts its own clock
     /// alone.
+    #[boxed]
     pub(crate) async fn confirmed_time(&self) -> Result<Timestamp> {
         let clocks = self.clocks().await;
         let is_alone = !self
@@ -65,11 +67,13 @@ impl LocalPeer {
     }
 
     /// The time to use for decisions that remove nothing. Does not wait for silent members.
+    #[boxed]
     pub(crate) async fn agreed_time(&self) -> Timestamp {
         self.time_by(self.clocks_in_reach().await)
     }
 
     /// The reachable members with wrong clocks, as (peer id, its time, the agreed time).
+    #[boxed]
     pub(crate) async fn wrong_clocks(&self) -> Vec<(String, Timestamp, Timestamp)> {
         let (offsets, agreed) = self.offsets(self.clocks_in_reach().await);
         let now = Timestamp::now().secs;
@@ -80,6 +84,7 @@ impl LocalPeer {
     }
 
     /// Refuses an expiry that is set by a wrong clock.
+    #[boxed]
     pub(crate) async fn check_clock(&self, expire_at: Option<Timestamp>) -> Result<()> {
         if expire_at.is_none_or(Timestamp::is_zero) {
             return Ok(());

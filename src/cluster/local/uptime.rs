@@ -7,6 +7,7 @@ use crate::rpc::Handlers;
 use futures::future::join_all;
 use nix::time::ClockId;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_base::{boot, random};
 use pinfold_net::rpc::Method;
 use pinfold_state::timers::Uptime;
@@ -34,6 +35,7 @@ impl LocalPeer {
     }
 
     /// The uptimes of this peer and then of the others in reach.
+    #[boxed]
     pub(crate) async fn uptimes(&self) -> Result<Vec<Uptime>> {
         let mut others = self.consensus.members();
         others.retain(|member| member.peer_id != self.me && self.consensus.answers(member));

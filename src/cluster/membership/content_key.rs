@@ -9,6 +9,7 @@ use crate::rpc::Handlers;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_base::{random, runtime};
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_net::Key;
@@ -37,6 +38,7 @@ async fn key_for(service: &MembershipService, caller: PeerId, mark: Key) -> Resu
 }
 
 /// Asks these members for the key with this mark, one after the other.
+#[boxed]
 pub async fn ask(rpc: &Rpc, members: &[Member], mark: Key) -> Result<Key> {
     let mut last = Error::unavailable("no other board has it");
     for member in members.iter().filter(|member| !member.witness && member.peer_id != rpc.host().peer_id()) {

@@ -12,7 +12,7 @@ use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Kind, Result};
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_raft::founding::{
     self, AskKind, Founding, FoundingOutcome, FoundingPlan, FoundingRecord, FoundingReply, FoundingRequest,
@@ -131,17 +131,20 @@ impl BootstrapResponder {
     }
 
     /// From now on this peer is a member; `chosen` is what it was founded with, if it was.
+    #[boxed]
     pub async fn is_member(&self, consensus: &Consensus, chosen: Option<FoundingPlan>) {
         *self.inner.stage.lock().await = FoundingStage::Member(consensus.downgrade(), chosen);
     }
 
     /// From now on this peer is known to be fresh, and without a founding set.
+    #[boxed]
     pub async fn is_fresh(&self) {
         *self.inner.stage.lock().await = FoundingStage::Fresh;
     }
 
     /// Saves the peer and bootstrap lists for comparison at the next start ([`founding::Restart`]), keeping
     /// this peer's promises. Ends any running founding, which would otherwise overwrite the record.
+    #[boxed]
     pub async fn remember(&self, raft_id: RaftId, list: Vec<String>, bootstrap: Vec<String>) -> Result<()> {
         let mut stage = self.inner.stage.lock().await;
         *stage = FoundingStage::Starting;
@@ -161,6 +164,7 @@ impl BootstrapResponder {
     }
 
     /// Asks a peer to which cluster it belongs.
+    #[boxed]
     pub async fn ask(&self, peer: PeerId, list: &[String], raft_id: RaftId) -> Result<FoundingReply> {
         let ask = FoundingRequest { list: list.to_vec(), raft_id, kind: AskKind::Hello };
         self.inner.rpc.ask(peer, &FOUND, &ask).await
@@ -171,6 +175,7 @@ impl BootstrapResponder {
     /// # Errors
     /// [`Kind::Unavailable`] after `limit`, saying who is missing and why; [`Kind::Conflict`] when a person
     /// must decide; any disk error.
+    #[boxed]
     pub async fn found(&self, founding: Founding, limit: Duration) -> Result<FoundingOutcome> {
         *self.inner.stage.lock().await = FoundingStage::Founding(Box::new(founding));
         let deadline = Instant::now() + limit;

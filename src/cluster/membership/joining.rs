@@ -4,6 +4,7 @@ use super::{version, MembershipService};
 use crate::rpc::Handlers;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_state::codec::cut;
 use pinfold_state::{came_as_witness, invitations, Member, RaftId, RaftRole};
@@ -43,11 +44,13 @@ impl JoinReply {
 }
 
 /// Asks a peer to let us in; it asks the leader.
+#[boxed]
 pub async fn join(rpc: &Rpc, peer: PeerId, request: &JoinRequest) -> Result<JoinReply> {
     rpc.ask(peer, &JOIN, request).await
 }
 
 /// Makes a caller a member.
+#[boxed]
 pub(crate) async fn admit(
     service: &MembershipService,
     caller: PeerId,

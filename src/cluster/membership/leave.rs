@@ -14,7 +14,7 @@ use async_channel::Sender;
 use futures::stream::BoxStream;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_raft::membership::check_majority;
 use pinfold_state::formation::{Admission, FormationChange};
 use pinfold_state::tree::Viewer;
@@ -37,6 +37,7 @@ impl MembershipService {
     /// # Errors
     /// Unavailable without a majority, NotFound for a non-member, Conflict for the last peer, when the guard
     /// refuses, or when it has not agreed yet; in that case the removal goes on.
+    #[boxed]
     pub async fn peer_remove(self: &Arc<Self>, peer: PeerId) -> Result<()> {
         let late = async {
             runtime::sleep(MOVE_LIMIT).await;
@@ -132,6 +133,7 @@ impl MembershipService {
     /// # Errors
     /// As [`MembershipService::peer_remove`]; then this peer is still a member, and nothing continues in the
     /// background.
+    #[boxed]
     pub async fn leave(&self) -> Result<bool> {
         let me = self.local.me;
         if self.local.member_ids().len() < 2 {
@@ -148,9 +150,7 @@ impl MembershipService {
                     "its content is not yet verified on other peers after {LEAVE_MOVE_LIMIT:?}"
                 )))
             };
-            if let Err(why) =
-                smol::future::or(Box::pin(self.placement.hand_over_copies(me, &|_| {})), late).await
-            {
+            if let Err(why) = smol::future::or(self.placement.hand_over_copies(me, &|_| {}), late).await {
                 self.placement.announce_drained(was_drained).await;
                 return Err(removal::remains(me, &why));
             }
@@ -162,6 +162,7 @@ impl MembershipService {
     }
 
     /// Removes a member so that it does not join again by itself.
+    #[boxed]
     pub(crate) async fn remove(&self, peer: PeerId) -> Result<()> {
         let (admission, id) = (Admission::read(&*self.local.state)?, peer.to_string());
         let member = self.local.consensus.members().into_iter().find(|member| member.peer_id == peer);

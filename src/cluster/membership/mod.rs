@@ -26,7 +26,7 @@ use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
 use crate::placement::PlacementService;
 use crate::recovery::RecoveryService;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use smol::Task;
 use std::sync::Arc;
 
@@ -76,6 +76,7 @@ impl MembershipService {
         ]
     }
 
+    #[boxed]
     pub(crate) async fn stop(&self) {
         self.removals.stop().await;
     }

@@ -14,6 +14,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::fold;
+use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_base::{random, types};
 use pinfold_net::{AdmissionPolicy, Key};
@@ -142,6 +143,7 @@ impl MembershipService {
     ///
     /// # Errors
     /// [`Kind::Unavailable`] until every member runs a pinfold that knows invitations, or without a majority.
+    #[boxed]
     pub async fn invite(
         &self,
         by: &Principal,
@@ -192,6 +194,7 @@ impl MembershipService {
     }
 
     /// Withdraws the open invitations of a user who was removed.
+    #[boxed]
     pub async fn end_invitations_of(&self, name: &str) -> Result<()> {
         for known in invitations(&*self.local.state)? {
             if known.is_open(Timestamp::now())
@@ -238,6 +241,7 @@ impl MembershipService {
     }
 
     /// Withdraws an invitation, so that nobody else can use it.
+    #[boxed]
     pub async fn end_invitation(&self, id: u64) -> Result<()> {
         self.local.consensus.propose(Command::Trust(TrustChange::Withdraw(id))).await.map(drop)
     }
@@ -247,6 +251,7 @@ impl MembershipService {
     ///
     /// # Errors
     /// [`Kind::Unavailable`] until every member runs a pinfold that supports this, or without a majority.
+    #[boxed]
     pub async fn change_secret(&self) -> Result<()> {
         let from = self.local.secret()?;
         let to: Key = random::bytes()?;
@@ -267,6 +272,7 @@ impl MembershipService {
     /// # Errors
     /// As [`MembershipService::change_secret`]; [`Kind::NotFound`] for a non-member; [`Kind::Conflict`] for
     /// this peer itself.
+    #[boxed]
     pub async fn peer_stolen(&self, peer: PeerId) -> Result<()> {
         if peer == self.local.me {
             return Err(Error::conflict("this is the peer to be removed: run the command on another board"));

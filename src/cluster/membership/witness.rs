@@ -17,6 +17,7 @@ use crate::compat;
 use crate::rpc::Handlers;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_state::version;
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,7 @@ struct JoinAs {
 /// # Errors
 /// As [`joining::join`]; [`Kind::Version`](pinfold_base::Kind::Version) when a peer of the cluster runs a
 /// pinfold that knows no witnesses.
+#[boxed]
 pub async fn join(rpc: &Rpc, peer: PeerId, request: &JoinRequest) -> Result<JoinReply> {
     let ask = JoinAs { request: request.clone(), witness: true };
     rpc.ask(peer, &JOIN_AS, &ask).await.map_err(|error| {

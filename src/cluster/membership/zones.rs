@@ -5,6 +5,7 @@ use crate::{AuditLog, Principal};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::{has_local_majority, ZoneLimit, HOME_ZONE};
 use pinfold_state::topology::{BoardPlace, PlaceOf, TopologyChange};
 use pinfold_state::{invitations, Command, Invitation, Member};
@@ -141,6 +142,7 @@ impl MembershipService {
         self.local.topology().limit
     }
 
+    #[boxed]
     pub async fn set_zone_limit(&self, by: &Principal, limit: ZoneLimit) -> Result<()> {
         by.check_admin("limit the traffic between zones")?;
         limit.check()?;

@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::types::FailedLogins;
 use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_net::rpc::Method;
@@ -73,6 +73,7 @@ fn receive(service: &MetricsService, sender: PeerId, readings: Vec<MetricReading
 
 impl MetricsService {
     /// Sends readings to every connected member, and retries in the background on failure.
+    #[boxed]
     pub(crate) async fn send_to_all(self: &Arc<Self>, readings: &[MetricReading]) {
         let host = self.local.rpc.host();
         let mut connected = self.local.member_ids();
@@ -217,6 +218,7 @@ impl MetricsService {
 
     /// Waits briefly until `fewest` members can take a pin, if some are about to send their metrics. After a
     /// power cut, the cluster must not refuse a pin that it could accept a moment later.
+    #[boxed]
     pub(crate) async fn until_settled(&self, fewest: i32) {
         // A negative factor means every peer, so there is nothing to allocate.
         let Ok(fewest) = usize::try_from(fewest) else { return };

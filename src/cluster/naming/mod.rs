@@ -14,7 +14,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::Notify;
+use pinfold_base::runtime::{boxed, Notify};
 use pinfold_base::types::{BoardPage, PageAddresses};
 use pinfold_net::lan::{self, LocalName};
 use pinfold_net::shared_name::DEFAULT_LABEL;
@@ -116,6 +116,7 @@ impl NameService {
     }
 
     /// Waits a few seconds at most for a page that was just opened to find out what the cluster is called.
+    #[boxed]
     pub async fn until_named(&self) {
         election::until_listened(self).await;
     }
@@ -258,6 +259,7 @@ impl NameService {
     }
 
     /// Gives the cluster a name, with or without `.local`.
+    #[boxed]
     pub async fn rename(&self, by: &Principal, name: &str) -> Result<()> {
         by.check_admin("name the cluster")?;
         let name = name.trim().to_ascii_lowercase();
@@ -282,6 +284,7 @@ impl NameService {
     }
 
     /// Sets or clears the address that a program such as keepalived moves between the boards.
+    #[boxed]
     pub async fn set_floating(&self, by: &Principal, address: Option<&str>) -> Result<()> {
         by.check_admin("set the floating address")?;
         let parse = |text: &str| {

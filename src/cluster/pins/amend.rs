@@ -18,7 +18,7 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_net::rpc::Method;
 use pinfold_state::{Pin, PinMode};
 use serde::{Deserialize, Serialize};
@@ -71,6 +71,7 @@ pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
 
 impl PinService {
     /// Pins with `options`, taking the unset ones from the existing pin, if any.
+    #[boxed]
     pub(crate) async fn pin_again(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
         self.amend(self.left_open(cid, options)?, options.keep, &options.user_allocations, false).await
     }
@@ -85,6 +86,7 @@ impl PinService {
     }
 
     /// Pins content that has been uploaded to the allocations of `pin`.
+    #[boxed]
     pub(crate) async fn pin_uploaded(&self, pin: Pin, keep: KeptOptions) -> Result<Pin> {
         if keep == KeptOptions::default() && pin.expire_at.is_zero() {
             return self.commit(pin).await;
@@ -94,6 +96,7 @@ impl PinService {
 
     /// Removes the expiry from a CID's plain pin, if it has one: adding without an expiry means pinning for
     /// good.
+    #[boxed]
     pub(crate) async fn lift_expiry(&self, cid: Cid) -> Result<()> {
         match self
             .local

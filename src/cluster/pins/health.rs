@@ -16,7 +16,7 @@ use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_net::rpc::Method;
 use pinfold_state::Pin;
@@ -117,6 +117,7 @@ impl PinHealth {
 impl PinService {
     /// Whether a pin of the shared state is kept, asking every holder to compare with its IPFS node; `None`
     /// for what is not in the state.
+    #[boxed]
     pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, PinHealth)>> {
         let Some(pin) = self.local.find(cid)? else { return Ok(None) };
         let holding = PinHealth::of(&pin, &self.status(cid, false).await?);
@@ -134,6 +135,7 @@ impl PinService {
 
     /// Pins a CID and yields the holders' total block count twice a second, until the pin is held or fails. A
     /// pin in progress is only followed, so asking twice restarts nothing; a failed one is retried.
+    #[boxed]
     pub async fn pin_and_follow(
         self: &Arc<Self>,
         cid: Cid,
@@ -211,6 +213,7 @@ impl PinService {
     }
 
     /// How many blocks each holder has reached, by its peer id.
+    #[boxed]
     pub(crate) async fn blocks_reached(&self, pin: &Pin) -> BTreeMap<String, u64> {
         self.parts(pin).await.into_iter().map(|part| (part.peer.to_string(), part.blocks)).collect()
     }

@@ -39,6 +39,7 @@ use pinfold_allocator as allocator;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::must_be_content;
+use pinfold_base::runtime::boxed;
 use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,6 +99,7 @@ impl PinService {
     ///
     /// # Errors
     /// Bad options, not enough peers, a direct pin over a recursive one, no majority.
+    #[boxed]
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
         self.local.check_writable()?;
         self.local.check_clock(options.expire_at).await?;
@@ -124,6 +126,7 @@ impl PinService {
 
     /// A new pin copied from `source`, except for a name or expiry given in `options`, and the public mark if
     /// `cid` already has a different one.
+    #[boxed]
     pub(crate) async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
         let from = self.local.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
         if from.kind != PinType::Data {
@@ -162,6 +165,7 @@ impl PinService {
     }
 
     /// Allocates holders to a pin that replaces `existing`.
+    #[boxed]
     pub(crate) async fn placed(
         &self,
         mut pin: Pin,
@@ -196,7 +200,7 @@ impl PinService {
         if pin.is_everywhere() || self.local.ipfs.embedded().is_none() || self.local.holder_ids().len() < 2 {
             return Vec::new();
         }
-        Box::pin(self.placement.boards_with(&pin.cid, CONTENT_PROBE_TIMEOUT)).await
+        self.placement.boards_with(&pin.cid, CONTENT_PROBE_TIMEOUT).await
     }
 
     /// A pin with defaults filled in and checked, not allocated yet.
@@ -227,6 +231,7 @@ impl PinService {
     }
 
     /// Commits a pin and returns it as stored, with the precise time.
+    #[boxed]
     pub(crate) async fn commit(&self, mut pin: Pin) -> Result<Pin> {
         let change = if self.local.has_claims() {
             PinChange::Claim(vec![pin.clone()])
@@ -242,6 +247,7 @@ impl PinService {
     ///
     /// # Errors
     /// NotFound `pin is not part of the pinset`; no majority.
+    #[boxed]
     pub(crate) async fn unpin(&self, cid: Cid) -> Result<Pin> {
         self.local.check_writable()?;
         match self.local.consensus.propose(Command::Pin(PinChange::Remove(cid))).await? {

@@ -8,6 +8,7 @@ use super::PinService;
 use crate::placement::copies::CopyVerdict;
 use cid::Cid;
 use pinfold_base::error::{Kind, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_state::Pin;
 use std::collections::BTreeMap;
 
@@ -54,6 +55,7 @@ impl PinnedParts {
 impl PinService {
     /// Unpins the parts that are no longer needed. A root is pinned before its parts, so a root without a pin
     /// has been unpinned.
+    #[boxed]
     pub(crate) async fn release_parts(&self, parts: PinnedParts) -> Result<()> {
         for (root, parts) in parts.by_root {
             if let Some(pin) = self.local.find(&root)? {

@@ -4,7 +4,7 @@
 use super::PinService;
 use crate::rpc::cid_of;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::{Pin, PinReader};
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ pub(super) type PlainPins = parking_lot::Mutex<Option<(u64, Vec<Vec<u8>>)>>;
 
 impl PinService {
     /// The pins with a plain claim or a request; `None` if there are many.
+    #[boxed]
     pub(crate) async fn plain_pins(self: &Arc<Self>) -> Result<Option<Vec<Pin>>> {
         let service = self.clone();
         runtime::unblock(move || {

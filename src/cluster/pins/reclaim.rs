@@ -10,6 +10,7 @@ use crate::rpc::Handlers;
 use futures::StreamExt as _;
 use libp2p::PeerId;
 use pinfold_base::error::{Kind, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::{Method, StreamOf};
 use std::time::{Duration, Instant};
 
@@ -40,6 +41,7 @@ pub(super) fn answers(calls: &Handlers<'_, PinService>) {
 
 impl PinService {
     /// Has a board collect its garbage if that is due. False while garbage may be what fills it.
+    #[boxed]
     pub(crate) async fn reclaim(&self, board: PeerId) -> Result<bool> {
         let rpc = &self.local.rpc;
         match async { rpc.each(board, &RECLAIM, &()).await?.next().await }.await {

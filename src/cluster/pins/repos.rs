@@ -6,7 +6,7 @@ use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::{RepoFacts, RepoStat};
 use pinfold_net::rpc::{Method, ResponseSink, StreamOf};
 use pinfold_state::Member;
@@ -91,6 +91,7 @@ impl GcFailures {
 impl PinService {
     /// Sizes and limits of all repositories, added up. Peers that cannot be asked are left out, as in
     /// ipfs-cluster.
+    #[boxed]
     pub async fn repo_stat(&self) -> RepoStat {
         let sizes: Vec<(PeerId, (u64, u64))> = self.ask_repos(&STAT).await;
         sizes.into_iter().fold(RepoStat::default(), |sum, (_, (size, limit))| RepoStat {
@@ -102,6 +103,7 @@ impl PinService {
 
     /// The total number of blocks in all repositories, with the other details from this peer's own. A daemon
     /// has to count its blocks, and is left out if it times out.
+    #[boxed]
     pub async fn repo_facts(&self) -> RepoFacts {
         let facts: Vec<(PeerId, RepoFacts)> = self.ask_repos(&FACTS).await;
         let objects = facts.iter().fold(0, |sum: u64, (_, facts)| sum.saturating_add(facts.objects));

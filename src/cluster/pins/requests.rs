@@ -6,6 +6,7 @@ use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::random;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PublicBoard, PublicScope};
 use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
 
@@ -15,6 +16,7 @@ impl PinService {
     ///
     /// # Errors
     /// As [`PinService::pin`]; NotFound when `instead_of` has ended.
+    #[boxed]
     pub(crate) async fn request(
         &self,
         cid: Cid,
@@ -72,6 +74,7 @@ impl PinService {
     }
 
     /// Ends a request, and the pin when nobody else wants it.
+    #[boxed]
     pub(crate) async fn end_request(&self, which: RequestId) -> Result<()> {
         self.local.check_writable()?;
         self.local.consensus.propose(Command::Request(RequestChange::End(which))).await.map(drop)

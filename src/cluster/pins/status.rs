@@ -16,7 +16,7 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{GlobalPinInfo, PinInfo};
 use pinfold_net::rpc::{Method, ResponseSink, ResponseStream, StreamOf};
 use pinfold_state::store::{StateStore, Table};
@@ -229,6 +229,7 @@ impl PeerRows {
     }
 
     /// The status of a pin on this peer. Must be called in key order.
+    #[boxed]
     pub(crate) async fn status_of(&mut self, key: &[u8]) -> HolderStatus {
         loop {
             self.fill().await;
@@ -430,11 +431,13 @@ fn global(
 
 impl PinService {
     /// Status of one CID (unknown: every peer `unpinned`).
+    #[boxed]
     pub async fn status(&self, cid: &Cid, local: bool) -> Result<GlobalPinInfo> {
         self.ask_all(cid, local, &STATUS_ONE).await
     }
 
     /// The holders that do not confirm in time that they have caught up with this peer.
+    #[boxed]
     pub(crate) async fn lagging(&self) -> Vec<PeerId> {
         let applied = self.local.consensus.status().applied;
         let asked = self.local.holder_ids().into_iter().map(|peer| async move {
@@ -447,6 +450,7 @@ impl PinService {
     ///
     /// # Errors
     /// With `local`, NotFound for a CID that is not pinned.
+    #[boxed]
     pub async fn recover(&self, cid: &Cid, local: bool) -> Result<GlobalPinInfo> {
         if local {
             self.local.allocation(cid).await?;
@@ -492,6 +496,7 @@ impl PinService {
     }
 
     /// Status of everything that matches, merged over all peers in bounded memory.
+    #[boxed]
     pub async fn status_all(
         &self,
         filter: StatusFilter,
@@ -572,6 +577,7 @@ impl PinService {
     }
 
     /// Retries everything in error; yields what was re-queued.
+    #[boxed]
     pub async fn recover_all(&self, local: bool) -> Result<BoxStream<'static, Result<GlobalPinInfo>>> {
         let peers = self.rows(local, &RECOVER, &()).await;
         // Only what peers re-queued is shown: a filter that matches no synthesised row.

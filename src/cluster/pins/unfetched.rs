@@ -12,7 +12,7 @@ use cid::Cid;
 use futures::future::try_join_all;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{GlobalPinInfo, PinInfo};
 use pinfold_net::rpc::Method;
 use pinfold_state::{Pin, StateMachine};
@@ -142,6 +142,7 @@ pub enum PinPast {
 impl UnfetchedCheck {
     /// Unlike [`UnfetchedCheck::among`], it also judges pins whose first attempt has not ended, and those that
     /// were restored from another cluster.
+    #[boxed]
     pub(crate) async fn pasts(&self, cids: Vec<Cid>) -> Result<Vec<PinPast>> {
         let (boards, is_any_off) = self.answering_boards();
         let Some(answers) = self.histories(&boards, &HISTORIES_SO_FAR, &cids).await else {
@@ -168,6 +169,7 @@ impl UnfetchedCheck {
     }
 
     /// Those of these pins that no board has ever had. One without a reason has begun to arrive.
+    #[boxed]
     pub(crate) async fn among(&self, cids: Vec<Cid>) -> HashMap<Cid, Option<UnfetchedReason>> {
         if cids.is_empty() || self.has_failed.load(Relaxed) {
             return HashMap::new();

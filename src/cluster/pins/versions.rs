@@ -13,6 +13,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::random;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::ContentVersion;
 use pinfold_state::{holder, version, Command, Pin, PinRequest, RequestChange, RequestId};
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ impl PinService {
     /// # Errors
     /// [`Kind::Conflict`] when several pins have it; [`Kind::Unavailable`] without a majority, or until every
     /// member knows versions.
+    #[boxed]
     pub async fn holder_of(&self, name: &str) -> Result<Option<RequestId>> {
         if name.is_empty() {
             return Err(Error::invalid("replacing needs a name"));
@@ -84,6 +86,7 @@ impl PinService {
         }
     }
 
+    #[boxed]
     pub(crate) async fn all_of(&self, name: &str) -> Result<Vec<(Cid, PinRequest)>> {
         let wanted = name.to_owned();
         let mut pages = self.local.pages_of_pins(PAGE, move |pins| {
@@ -101,6 +104,7 @@ impl PinService {
     ///
     /// # Errors
     /// [`Kind::Conflict`] after a concurrent replacement.
+    #[boxed]
     pub(crate) async fn replace(&self, mut pin: Pin, expected: Option<RequestId>) -> Result<()> {
         pin.requests = vec![PinRequest {
             id: random::id()?,
@@ -114,6 +118,7 @@ impl PinService {
     }
 
     /// The current and earlier versions of a name, newest first.
+    #[boxed]
     pub async fn versions(&self, name: &str) -> Result<Vec<ContentVersion>> {
         let mut all = self.all_of(name).await?;
         all.sort_by_key(|(_, request)| {
@@ -141,6 +146,7 @@ impl PinService {
     }
 
     /// Gives a name back to one of its older versions.
+    #[boxed]
     pub async fn bring_back(&self, name: &str, cid: Cid) -> Result<()> {
         self.local.check_writable()?;
         let expected = self.holder_of(name).await?;
@@ -151,6 +157,7 @@ impl PinService {
     }
 
     /// Deletes an older version.
+    #[boxed]
     pub async fn forget_version(&self, name: &str, cid: Cid) -> Result<()> {
         self.local.check_writable()?;
         self.local.catch_up().await?;
@@ -161,6 +168,7 @@ impl PinService {
 
     /// Drops versions that are too old or too many, once the current version has its copies. Returns when to
     /// run again.
+    #[boxed]
     pub(crate) async fn thin_out(
         &self,
         now: Timestamp,

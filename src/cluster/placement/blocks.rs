@@ -8,7 +8,7 @@ use cid::Cid;
 use futures::future::join_all;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::FilePage;
 use pinfold_net::rpc::Method;
@@ -67,6 +67,7 @@ impl PlacementService {
     }
 
     /// Those of these blocks that no reachable board has.
+    #[boxed]
     pub(crate) async fn on_no_board(&self, cids: Vec<Cid>) -> Vec<Cid> {
         if cids.is_empty() {
             return cids;
@@ -85,6 +86,7 @@ impl PlacementService {
     }
 
     /// The boards that say in time that they have a block.
+    #[boxed]
     pub(crate) async fn boards_with(&self, cid: &Cid, limit: Duration) -> Vec<PeerId> {
         let consensus = &self.local.consensus;
         let boards =
@@ -97,6 +99,7 @@ impl PlacementService {
     }
 
     /// Whether this board has the first block of a pin, or of one of its files.
+    #[boxed]
     pub(crate) async fn has_part_of(&self, pin: Cid) -> Result<bool> {
         if self.are_stored(vec![pin]).await? == [true] {
             return Ok(true);

@@ -7,6 +7,7 @@
 use super::PlacementService;
 use crate::pins::repos;
 use futures::future::join_all;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_state::Pin;
 use pinfold_tracker::TrackerStatus;
@@ -148,6 +149,7 @@ impl PlacementService {
         CopyCounts::of(pin.replication_min, reported)
     }
 
+    #[boxed]
     pub(crate) async fn stores(&self) -> Vec<MemberStore> {
         let holders = self.local.consensus.members().into_iter().filter(|m| !m.witness);
         join_all(holders.map(|member| async move {

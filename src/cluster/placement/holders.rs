@@ -7,6 +7,7 @@
 use super::PlacementService;
 use crate::pins::status::STATUS_ONE;
 use libp2p::PeerId;
+use pinfold_base::runtime::boxed;
 use pinfold_state::Pin;
 use pinfold_tracker::{StatusRow, TrackerStatus};
 use std::time::Duration;
@@ -17,6 +18,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 impl PlacementService {
     /// A pin's current holders, those with a copy first, given that at most `max` (-1: all) may stay. For a
     /// pin that is everywhere, only those with a copy, or none if any choice will do.
+    #[boxed]
     pub(crate) async fn holders_to_keep(&self, pin: &Pin, max: i32) -> Vec<PeerId> {
         let everywhere = pin.replication_min < 0;
         let named = if everywhere { self.local.holder_ids() } else { pin.allocations.clone() };

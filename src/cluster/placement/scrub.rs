@@ -18,7 +18,7 @@ use ledger::{ScrubLedger, ScrubPass};
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Kind, Result};
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::Pace;
 use pinfold_net::rpc::Method;
@@ -48,7 +48,7 @@ const START: Method<(), ScrubStatus> = Method::of_holders("cluster.scrub", REPLY
 const INCIDENT: Method<(), String> = Method::of_members("cluster.store_incident", REPLY_TIMEOUT);
 
 pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
-    calls.one(&STATUS, |service, _, ()| Box::pin(service.scrub_status_here()));
+    calls.one(&STATUS, |service, _, ()| service.scrub_status_here());
     calls.one(&START, |service, _, ()| Box::pin(service.start_scrub_here()));
     calls.one(&INCIDENT, |service, _, ()| Box::pin(service.incident_here()));
 }
@@ -167,11 +167,13 @@ impl Scrubber {
 
 impl PlacementService {
     /// The scrub status of each board that stores content.
+    #[boxed]
     pub async fn scrubs(&self) -> Vec<BoardScrub> {
         self.ask_scrubbers(&STATUS).await
     }
 
     /// Has every board verify all its blocks now. A board that is already doing so continues.
+    #[boxed]
     pub async fn start_scrub(&self) -> Vec<BoardScrub> {
         self.ask_scrubbers(&START).await
     }
@@ -213,6 +215,7 @@ impl PlacementService {
     }
 
     /// Saves the position and the running time before a shutdown.
+    #[boxed]
     pub async fn save_scrub(&self) {
         if self.local.is_witness() {
             return;
@@ -225,6 +228,7 @@ impl PlacementService {
         }
     }
 
+    #[boxed]
     pub async fn scrub_status_here(&self) -> Result<ScrubStatus> {
         self.take_tally();
         let (ledger, error) = {

@@ -14,7 +14,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::public::ipns::{self, IpnsRecord};
 use pinfold_ipfs::public::names::{canonical, NameTarget};
@@ -70,6 +70,7 @@ impl PublishingService {
     pub const NAME_TTL: Duration = Duration::from_secs(300);
 
     /// Imports a private key, or creates one.
+    #[boxed]
     pub async fn add_key(&self, name: &str, given: Option<Vec<u8>>) -> Result<PeerId> {
         self.local.check_writable()?;
         let new = || {
@@ -86,6 +87,7 @@ impl PublishingService {
     }
 
     /// The IPNS name of a key, and its private key.
+    #[boxed]
     pub async fn export_key(&self, name: &str) -> Result<(String, Vec<u8>)> {
         self.local.catch_up().await?;
         let publicity = self.local.publicity()?;
@@ -94,6 +96,7 @@ impl PublishingService {
     }
 
     /// Creates the key `self` on first use. It is not a node's identity, which must stay on its board.
+    #[boxed]
     pub async fn need_own_key(&self) -> Result<()> {
         self.local.catch_up().await?;
         self.local.consensus().check_version(version::PUBLIC)?;
@@ -110,6 +113,7 @@ impl PublishingService {
 
     /// Points the name of a key to a path, and returns the name. With `offline`, it need not reach the public
     /// network now.
+    #[boxed]
     pub async fn publish(&self, key: &str, mut new: PublishedName, offline: bool) -> Result<String> {
         if !LIFETIMES.contains(&new.lifetime) {
             return Err(Error::invalid("the lifetime of a record must be between one minute and 200 years"));
@@ -138,6 +142,7 @@ impl PublishingService {
     }
 
     /// Points the name of a key to public content, and creates the key if it is new. Returns the name.
+    #[boxed]
     pub async fn publish_cid(&self, by: &Principal, key: &str, cid: Cid) -> Result<String> {
         by.check_admin("publish")?;
         self.files.view(by.clone()).check_cid(&cid)?;
@@ -155,6 +160,7 @@ impl PublishingService {
     }
 
     /// Removes a key by name or id. Published records stay valid until they expire.
+    #[boxed]
     pub async fn remove_key(&self, by: &Principal, key: &str) -> Result<()> {
         by.check_admin("remove a key")?;
         self.local.catch_up().await?;

@@ -36,7 +36,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::Notify;
+use pinfold_base::runtime::{boxed, Notify};
 use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
 use pinfold_config::EmbeddedSection;
 use pinfold_ipfs::public::names::NameCache;
@@ -105,6 +105,7 @@ impl PublicNetwork {
         self.public_node.lock().clone().unwrap_or_else(|| Err(all_private()))
     }
 
+    #[boxed]
     pub async fn change_publicity(&self, change: PublicChange) -> Result<()> {
         self.local.check_writable()?;
         self.local.consensus().propose(Command::Public(change)).await.map(drop)
@@ -136,6 +137,7 @@ impl PublicNetwork {
     }
 
     /// Empty on a board that is not on the public network.
+    #[boxed]
     pub async fn probe_public(&self) -> Vec<Probe> {
         match self.public_node() {
             Ok(public_node) => public_node.probe().await,
@@ -196,6 +198,7 @@ impl PublicNetwork {
     }
 
     /// How the search for a pin is going, or why there is none.
+    #[boxed]
     pub async fn search_progress(&self, cid: &Cid) -> Option<String> {
         let boards = self.public_boards();
         for (peer, _) in &boards {

@@ -8,6 +8,7 @@ use futures::channel::oneshot;
 use futures::StreamExt as _;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::pins::ListEntry;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PublicScope, PUBLIC_KEY};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
@@ -47,6 +48,7 @@ pub struct ServiceImportSummary {
 
 impl PublishingService {
     /// Returns when the pins are in the log; the boards fetch their content afterwards. It can be repeated.
+    #[boxed]
     pub async fn move_in(&self, by: &Principal, import: ServiceImport) -> Result<ServiceImportSummary> {
         by.check_admin("move in from a pinning service")?;
         self.local.check_writable()?;

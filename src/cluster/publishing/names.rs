@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use libp2p::PeerId;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
 use pinfold_ipfs::public::ipns;
 use pinfold_ipfs::public::names::{canonical, NameTarget};
@@ -87,6 +87,7 @@ impl PublicNetwork {
     }
 
     /// What one name points to, and whether that came from outside.
+    #[boxed]
     pub async fn look_up(&self, name: &str, fresh: bool) -> Result<(NameTarget, bool)> {
         let name = canonical(name)?;
         if let Some(pointer) =
@@ -108,6 +109,7 @@ impl PublicNetwork {
     }
 
     /// Takes in a record that was signed elsewhere, and unless `offline` passes it on.
+    #[boxed]
     pub async fn import_record(&self, name: &PeerId, record: Vec<u8>, offline: bool) -> Result<()> {
         let pointer = NameTarget::of(name, record)?;
         let imported = &self.imported;
@@ -166,6 +168,7 @@ impl PublicNetwork {
         Box::pin(async { self.descend(&self.target(path.clone(), false).await?).await })
     }
 
+    #[boxed]
     pub(crate) async fn descend(&self, target: &ResolvedPath) -> Result<Cid> {
         let names: Vec<Vec<u8>> = target.path.names.iter().map(|name| name.to_vec()).collect();
         match (names.is_empty(), target.is_foreign) {
@@ -183,6 +186,7 @@ impl PublicNetwork {
 
     /// Resolves a path for a new pin. What a foreign name points to is marked public, or it could not be
     /// fetched.
+    #[boxed]
     pub async fn resolve_for_pin(&self, path: ContentPath, options: &mut PinOptions) -> Result<Cid> {
         let follows = options.metadata.get(FOLLOW_KEY).filter(|name| !name.is_empty());
         if follows.is_some() {

@@ -6,7 +6,7 @@ use crate::Principal;
 use cid::Cid;
 use futures::future::join_all;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{PublicScope, PublicStatus};
 use pinfold_net::rpc::Method;
 use pinfold_state::Member;
@@ -68,6 +68,7 @@ struct NameReport {
 }
 
 impl PublishingService {
+    #[boxed]
     pub async fn overview(&self, by: &Principal) -> Result<PublicOverview> {
         by.check_admin("see what is published")?;
         let holders = self.local.consensus().members().into_iter().filter(|member| !member.witness);
@@ -107,6 +108,7 @@ impl PublicNetwork {
         scopes.max_by_key(|scope| *scope == PublicScope::All).unwrap_or(PublicScope::Off)
     }
 
+    #[boxed]
     pub(crate) async fn visibilities(&self, cids: Vec<Cid>) -> Vec<PinVisibility> {
         let scope = if self.shares_everything() { PublicScope::All } else { PublicScope::Marked };
         let local = self.local.clone();

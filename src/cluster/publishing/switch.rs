@@ -4,7 +4,7 @@ use super::{catalogue, follow, keys, PublishingService};
 use async_trait::async_trait;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{PublicScope, PublicStatus};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_config as config;
@@ -20,6 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 impl PublishingService {
     /// `pinfold public` and `pinfold private`. Becoming private needs neither a majority nor room on the disk
     /// to take effect.
+    #[boxed]
     pub async fn switch_public(self: &Arc<Self>, scope: PublicScope) -> Result<PublicStatus> {
         let folder = self.local.settings.folder.clone();
         let (planned, folder) =
@@ -93,6 +94,7 @@ impl PublishingService {
     }
 
     /// For a peer that is stopping.
+    #[boxed]
     pub(crate) async fn close_node(&self) {
         self.tasks.lock().await.clear();
         let public_node = self.network.public_node.lock().take();

@@ -13,7 +13,7 @@ use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_net::rpc::Method;
 use pinfold_state::{recoveries, Member};
 use serde::{Deserialize, Serialize};
@@ -175,6 +175,7 @@ impl RecoveryService {
     }
 
     /// The members that answer now. The connection to an unplugged board lingers, so they are asked.
+    #[boxed]
     pub(crate) async fn answering(&self) -> Vec<Member> {
         let connected = self.others().into_iter().filter(|member| self.local.consensus.answers(member));
         let asked = connected.map(|member| async {
@@ -211,6 +212,7 @@ impl RecoveryService {
     }
 
     /// Whether a member is running, but in another cluster.
+    #[boxed]
     pub(crate) async fn has_moved_on(&self, peer: PeerId) -> bool {
         let ours = self.local.consensus.status().cluster_id;
         self.local.rpc.ask(peer, &LINEAGE, &()).await.is_ok_and(|other| other.cluster_id != ours)
@@ -227,12 +229,14 @@ impl RecoveryService {
 
     /// Whether the board that has continued without this one wants it to wait for its owner. Applies only if
     /// this board's page is open, since the owner decides there.
+    #[boxed]
     pub async fn must_wait(&self) -> bool {
         let ours = self.local.consensus.status().cluster_id;
         self.naming.own_page().is_some()
             && self.lineages().await.values().any(|other| other.must_wait && other.ancestors.contains(&ours))
     }
 
+    #[boxed]
     pub(crate) async fn separated(&self) -> Result<Vec<SeparatedBoard>> {
         let own = self.lineage()?;
         let boards = self.lineages().await.into_iter().filter_map(|(peer, other)| {
@@ -247,6 +251,7 @@ impl RecoveryService {
         Ok(boards.collect())
     }
 
+    #[boxed]
     pub async fn status(&self) -> Result<RecoveryStatus> {
         Ok(RecoveryStatus {
             peer: self.local.me.to_string(),
@@ -280,6 +285,7 @@ impl RecoveryService {
     }
 
     /// Checks that this board may continue alone, and that `typed` names the others.
+    #[boxed]
     pub async fn check_continue(&self, typed: &str) -> Result<()> {
         let missing = self.missing().await?;
         if are_named(&missing, typed) {
@@ -289,6 +295,7 @@ impl RecoveryService {
     }
 
     /// The addresses through which this board joins the one of this name, giving up its own data.
+    #[boxed]
     pub async fn check_rejoin(&self, typed: &str) -> Result<Vec<Multiaddr>> {
         let own = self.lineage()?;
         let lineages = self.lineages().await;

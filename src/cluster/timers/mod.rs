@@ -11,6 +11,7 @@ pub(crate) use review::TimerReview;
 use crate::{LocalPeer, PinOptions};
 use cid::Cid;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_state::timers::{Timer, TimerChange, TimerTarget};
 use pinfold_state::{version, Command};
 use std::time::{Duration, Instant};
@@ -19,6 +20,7 @@ pub(crate) struct Timers<'a>(pub(crate) &'a LocalPeer);
 
 impl Timers<'_> {
     /// Call it before the targets get these dates. In a cluster with older boards, the dates alone count.
+    #[boxed]
     pub(crate) async fn start(&self, expiries: Vec<(TimerTarget, i64)>, left: Duration) -> Result<()> {
         if self.0.cluster_version() < version::TIMERS {
             return Ok(());
@@ -33,6 +35,7 @@ impl Timers<'_> {
     }
 
     /// Starts timers for pins if their options have a duration.
+    #[boxed]
     pub(crate) async fn start_for_pins(&self, cids: &[Cid], options: &PinOptions) -> Result<()> {
         let Some((date, deadline)) = options.expire_at.zip(options.deadline) else { return Ok(()) };
         let expiries = cids.iter().map(|cid| ((*cid).into(), date.secs)).collect();
@@ -40,6 +43,7 @@ impl Timers<'_> {
     }
 
     /// Gives a pin the timer of the one whose expiry it takes over.
+    #[boxed]
     pub(crate) async fn copy(&self, source: Cid, cid: Cid, date: i64) -> Result<()> {
         let Some(timer) = Timer::find(&self.0.tree(), source.into(), date)? else { return Ok(()) };
         self.propose(TimerChange::Start(vec![Timer { target: cid.into(), ..timer }])).await

@@ -4,7 +4,7 @@ use super::Timers;
 use crate::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
 use pinfold_state::timers::{saved_uptimes, Timer, TimerChange, TimerTarget, Uptime, MAX_UPTIMES};
 use pinfold_state::tree::{Lookup as _, StoredCid};
@@ -88,6 +88,7 @@ pub(crate) struct TimerReview {
 }
 
 impl TimerReview {
+    #[boxed]
     pub(crate) async fn run(&mut self, local: &Arc<LocalPeer>, now: Timestamp) -> Result<()> {
         let (applied, own) = (local.consensus.status().applied, local.uptime()?);
         let booted = now.secs.saturating_sub_unsigned(own.time.as_secs());

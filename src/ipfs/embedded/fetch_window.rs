@@ -13,6 +13,7 @@ use futures::future::{abortable, AbortHandle, Abortable, BoxFuture};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use futures::FutureExt as _;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use std::time::{Duration, Instant};
 
 /// Concurrent block requests per pin: enough to keep a gigabit link busy with small blocks, and few enough
@@ -79,6 +80,7 @@ impl<'a> FetchWindow<'a> {
     }
 
     /// The next block that arrives; `None` if none is requested. It can be cancelled safely.
+    #[boxed]
     pub async fn next(&mut self) -> Option<Result<(Cid, Bytes)>> {
         loop {
             let Ok(fetched) = self.fetches.next().await? else { continue };

@@ -15,7 +15,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -99,6 +99,7 @@ impl EmbeddedNode {
     }
 
     /// Length of a block on this disk, without reading it.
+    #[boxed]
     pub async fn block_size(&self, cid: &Cid) -> Result<Option<u64>> {
         self.node.size(*cid).await
     }
@@ -107,6 +108,7 @@ impl EmbeddedNode {
     ///
     /// # Errors
     /// If the index cannot be written or read. Later errors are yielded by the stream.
+    #[boxed]
     pub async fn blocks_here(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         // Blocks that readers have found damaged leave the index first.
         self.node.store.commit().await?;
@@ -115,11 +117,13 @@ impl EmbeddedNode {
     }
 
     /// Whether every block of a DAG is here, as far as is known without reading its data.
+    #[boxed]
     pub async fn is_complete(&self, cid: &Cid) -> Result<bool> {
         self.node.is_complete(*cid).await
     }
 
     /// Walks all pins and reports those that lack a block. Returns how many do.
+    #[boxed]
     pub async fn find_incomplete(&self, pace: Pace) -> Result<u64> {
         self.node.find_incomplete(pace).await
     }
@@ -146,6 +150,7 @@ impl EmbeddedNode {
 
     /// Verifies the next block file. Returns the position after it and how many blocks it has; `None` at the
     /// end.
+    #[boxed]
     pub async fn scrub_blocks(&self, after: Option<Vec<u8>>, pace: Pace) -> Result<Option<(Vec<u8>, u64)>> {
         if after.is_none() {
             self.node
@@ -161,6 +166,7 @@ impl EmbeddedNode {
     }
 
     /// Verifies every stored block, and yields it with its error, if any. Damaged blocks are fetched again.
+    #[boxed]
     pub async fn verify_blocks(&self) -> Result<BoxStream<'static, Result<(Cid, Option<Error>)>>> {
         let store = self.node.store.clone();
         let checked = self.blocks_here().await?.and_then(move |cid| {
@@ -176,6 +182,7 @@ impl EmbeddedNode {
     /// # Errors
     /// If a collection is running, a pinned DAG is incomplete (the live blocks below a missing one are
     /// unknown), or the disk fails. In these cases nothing is removed.
+    #[boxed]
     pub async fn remove_blocks(&self, cids: Vec<Cid>) -> Result<Vec<(Cid, RemovalOutcome)>> {
         let _held = self.node.hold_collections()?;
         gc::remove(&self.node, cids).await

@@ -41,7 +41,7 @@ pub use blocks::{survey, CollectionProgress, CollectionStep, Lease, OpeningProgr
 pub use node::FetchSession;
 use pinfold_base::error::Result;
 use pinfold_base::input::content::ContentPath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PinMode;
 use pinfold_config::EmbeddedSection;
 use pinfold_net::{Host, HostConfig, HostKeys};
@@ -137,12 +137,14 @@ pub struct EmbeddedNode {
 
 impl EmbeddedNode {
     /// Opens the folder and starts the node's own swarm.
+    #[boxed]
     pub async fn open(config: EmbeddedConfig) -> Result<EmbeddedNode> {
         let store = EmbeddedNode::open_store(&config, Arc::default()).await?;
         EmbeddedNode::open_on(store, config).await
     }
 
     /// The first half of [`EmbeddedNode::open`]: opens the block store.
+    #[boxed]
     pub async fn open_store(config: &EmbeddedConfig, progress: Arc<OpeningProgress>) -> Result<BlockStore> {
         let mut store = StoreConfig::new(config.folder.clone(), config.storage_max);
         store.segment_size = config.segment_size;
@@ -156,6 +158,7 @@ impl EmbeddedNode {
     }
 
     /// The second half of [`EmbeddedNode::open`]: starts networking and the background tasks.
+    #[boxed]
     pub async fn open_on(store: BlockStore, config: EmbeddedConfig) -> Result<EmbeddedNode> {
         let agent = format!("pinfold/{}", pinfold_base::VERSION);
         let public_key = config.keypair.public();
@@ -232,6 +235,7 @@ impl EmbeddedNode {
     }
 
     /// Fetches content without pinning it. Only [`WantedContent`] keeps it from being collected.
+    #[boxed]
     pub async fn copy(&self, task: PinTask) -> Result<()> {
         self.node.bring(task, Arc::new(|_| ())).await.map(drop)
     }

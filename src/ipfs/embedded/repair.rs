@@ -14,7 +14,7 @@ use cid::Cid;
 use futures::stream::TryStreamExt as _;
 use futures::StreamExt as _;
 use pinfold_base::error::{Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PinMode;
 use std::time::{Duration, Instant};
 
@@ -34,6 +34,7 @@ pub enum Pace {
 
 impl Pace {
     /// Pauses after a step of work that started at `began`.
+    #[boxed]
     pub async fn rest_after(self, began: Instant) {
         if self == Pace::Gentle {
             runtime::sleep(began.elapsed() * IDLE_FACTOR).await;

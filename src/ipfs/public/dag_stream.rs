@@ -14,6 +14,7 @@ use cid::Cid;
 use futures::channel::oneshot;
 use parking_lot::{Condvar, Mutex};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::io::Read;
@@ -41,6 +42,7 @@ pub(super) struct DagStream {
 
 impl DagStream {
     /// The stream, and its first block.
+    #[boxed]
     pub async fn open(
         web: &WebClient,
         url: &str,
@@ -68,6 +70,7 @@ impl DagStream {
     }
 
     /// `None` if the stream ends without this block.
+    #[boxed]
     pub async fn fetch(&self, cid: &Cid) -> Option<Bytes> {
         let (sender, block) = oneshot::channel();
         {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -71,6 +71,7 @@ impl ExposedBlocks {
         self.revealed.lock().contains(self.keys.hash_one(cid.hash()))
     }
 
+    #[boxed]
     pub async fn may_search(&self, cid: Cid) -> bool {
         let catalogue = self.catalogue.clone();
         self.is_everything()

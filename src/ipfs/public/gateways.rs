@@ -10,7 +10,7 @@ use cid::Cid;
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -62,6 +62,7 @@ impl Gateway {
     }
 
     /// With `whole_dag`, the blocks below `cid` will be asked for next.
+    #[boxed]
     pub async fn fetch(&self, public_node: &PublicNode, cid: Cid, whole_dag: bool) -> Option<Bytes> {
         let block = match self.fetch_from_car(public_node, cid, whole_dag).await {
             Some(block) => Ok(block),

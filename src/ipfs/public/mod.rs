@@ -50,7 +50,7 @@ use libp2p::Multiaddr;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
 use pinfold_config::{EmbeddedSection, Identity};
 use pinfold_net::public::{ip_of, ConnectionLimiter, PublicHostState};
@@ -95,6 +95,7 @@ pub struct PublicNode {
 impl PublicNode {
     /// Joins the public network, until [`PublicNode::close`]. Nothing is served before the first
     /// [`PublicNode::review`].
+    #[boxed]
     pub async fn open(
         settings: EmbeddedSection,
         folder: PathBuf,
@@ -172,6 +173,7 @@ impl PublicNode {
         Ok(public_node)
     }
 
+    #[boxed]
     pub async fn close(self: &Arc<Self>) {
         self.is_closed.store(true, Ordering::Relaxed);
         self.node.attach(None);
@@ -200,6 +202,7 @@ impl PublicNode {
     }
 
     /// Connects to an address that the owner named, which may be a local one.
+    #[boxed]
     pub async fn connect(&self, address: Multiaddr) -> Result<()> {
         if let Some(socket) = net::socket_of(&address.iter().take(2).collect()) {
             self.limiter.allow(socket);

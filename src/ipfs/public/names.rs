@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::ContentPath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_net::public::{DhtQuery, DhtResult};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -85,6 +85,7 @@ pub fn canonical(name: &str) -> Result<String> {
 
 impl PublicNode {
     /// `name` is [`canonical`].
+    #[boxed]
     pub async fn look_up(&self, name: &str, fresh: bool) -> Result<NameTarget> {
         let known = match self.names.get(name) {
             Some((pointer, age)) if !fresh && age < pointer.ttl.min(MAX_TTL) => return Ok(pointer),
@@ -152,6 +153,7 @@ impl PublicNode {
         NameTarget::of(name, best.ok_or(failure)?.1)
     }
 
+    #[boxed]
     pub async fn publish(&self, name: &PeerId, record: Vec<u8>) -> Result<()> {
         match self.store(name, record).count().await {
             0 => Err(Error::unavailable(

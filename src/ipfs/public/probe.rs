@@ -6,7 +6,7 @@ use super::PublicNode;
 use futures::future::{join_all, BoxFuture};
 use futures::FutureExt as _;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ pub struct Probe {
 }
 
 impl PublicNode {
+    #[boxed]
     pub async fn probe(&self) -> Vec<Probe> {
         let settings = &self.settings;
         let nodes =

@@ -44,7 +44,7 @@ use mounts::MountHealth;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PinMode;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Weak};
@@ -117,6 +117,7 @@ impl RemovableNode {
     ///
     /// # Errors
     /// Failures that are not the disk's: bad settings, an address in use, damage.
+    #[boxed]
     pub async fn start(
         location: StoreLocation,
         settings: Settings,

@@ -15,7 +15,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
 use pinfold_base::budget::{Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use smol::Task;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -59,6 +59,7 @@ struct FileReader {
 }
 
 /// Streams the content of a file or of a range of it (a range beyond the end is cut).
+#[boxed]
 pub async fn cat(
     getter: Arc<dyn BlockGetter>,
     cid: Cid,
@@ -73,6 +74,7 @@ pub async fn cat(
 /// # Errors
 /// [`pinfold_base::Kind::Invalid`] for a folder or link, and any error of the getter. Later errors are
 /// yielded by the stream, which then ends.
+#[boxed]
 pub async fn cat_ahead(
     getter: Arc<dyn BlockGetter>,
     cid: Cid,

@@ -13,6 +13,7 @@ use bstr::BStr;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_base::spill::Sorter;
 
 /// The links to a folder's entries, sorted by the hashes of their names.
@@ -23,6 +24,7 @@ type SortedLinks<'a> = BoxStream<'a, Result<PbLink>>;
 pub struct DirectoryBuilder(Sorter);
 
 impl DirectoryBuilder {
+    #[boxed]
     pub async fn add(&mut self, name: &BStr, target: &ImportedDag) -> Result<()> {
         check_name(name)?;
         let link = [&target.dag_size.to_le_bytes()[..], &target.cid.to_bytes(), name].concat();
@@ -30,6 +32,7 @@ impl DirectoryBuilder {
     }
 
     /// Emits the folder's block(s).
+    #[boxed]
     pub async fn finish(
         self,
         options: &ImportOptions,
@@ -49,6 +52,7 @@ fn unpack(link: &[u8]) -> Option<PbLink> {
 }
 
 /// Builds a folder from entries in memory, emits its block(s).
+#[boxed]
 pub async fn build_directory(
     options: &ImportOptions,
     entries: &Entries,

@@ -15,7 +15,7 @@ use crate::Block;
 use bytes::Bytes;
 use pinfold_base::budget::{Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use smol::Task;
 use std::collections::VecDeque;
 
@@ -62,6 +62,7 @@ impl FileImporter {
     /// # Errors
     /// Any error of the sink, or [`pinfold_base::Kind::Invalid`] for invalid options. The importer is then
     /// unusable.
+    #[boxed]
     pub async fn push(&mut self, mut data: &[u8], sink: &mut dyn BlockSink) -> Result<()> {
         let longest = self.options.chunker.longest();
         if !(1..=Chunker::MAX).contains(&longest) {
@@ -103,6 +104,7 @@ impl FileImporter {
     }
 
     /// The end of the file: emits what is left and returns the root.
+    #[boxed]
     pub async fn finish(mut self, sink: &mut dyn BlockSink) -> Result<ImportedDag> {
         // An empty file is one empty leaf, except in the trickle layout, where it is a root without children.
         let empty = self.leaves == 0 && self.options.layout == Layout::Balanced;
@@ -197,6 +199,7 @@ fn make_leaf(options: &ImportOptions, head: usize, mut buffer: Vec<u8>) -> Resul
 }
 
 /// Builds a symbolic link. Links have no mode.
+#[boxed]
 pub async fn build_symlink(
     options: &ImportOptions,
     target: &[u8],

@@ -8,6 +8,7 @@ use crate::Block;
 use cid::Cid;
 use futures::future::BoxFuture;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -61,6 +62,7 @@ struct Pruner<'a> {
 ///
 /// A block that cannot be read may be a lost file, or a folder with needed ones. It is left out only if all
 /// that is needed has been found elsewhere.
+#[boxed]
 pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<PrunedFolder> {
     let mut pruning = Pruner::new(blocks, needed);
     let left = pruning.keep(PbLink { cid: root, name: Default::default(), size: 0 }, 0).await?;
@@ -75,6 +77,7 @@ pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> R
 }
 
 /// Returns the `needed` CIDs that are not below `root`. Stops reading once all have been found.
+#[boxed]
 pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<NeededCids> {
     let mut search = Pruner::new(blocks, needed);
     let mut unread = if search.cover(&root) { Vec::new() } else { vec![root] };

@@ -14,6 +14,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime::boxed;
 use std::sync::Arc;
 
 /// Entries of a listing whose blocks are fetched at once.
@@ -33,6 +34,7 @@ pub enum Node {
 
 impl Node {
     /// Gets and reads a block.
+    #[boxed]
     pub async fn load(getter: &dyn BlockGetter, cid: &Cid) -> Result<Node> {
         let block = getter.get(cid).await?;
         Node::read(cid, block)
@@ -113,6 +115,7 @@ impl Node {
 ///
 /// # Errors
 /// [`pinfold_base::Kind::NotFound`] if a name does not exist, and any error of the getter.
+#[boxed]
 pub async fn resolve(getter: &dyn BlockGetter, path: &ContentPath) -> Result<Cid> {
     let mut cid = path.root_cid().ok_or_else(|| {
         Error::invalid(format!("{path}: names under /ipns cannot be resolved here; use the /ipfs path"))
@@ -132,6 +135,7 @@ async fn step(getter: &dyn BlockGetter, folder: &Cid, name: &BStr) -> Result<Cid
 ///
 /// # Errors
 /// [`pinfold_base::Kind::NotFound`] if there is no such entry, and any error of the getter.
+#[boxed]
 pub async fn child(getter: &dyn BlockGetter, folder: &Cid, node: Node, name: &BStr) -> Result<Cid> {
     let missing = || Error::not_found(format!("no link named {name:?} under {folder}"));
     let mut node = node;
@@ -164,6 +168,7 @@ pub async fn child(getter: &dyn BlockGetter, folder: &Cid, node: Node, name: &BS
 }
 
 /// What `cid` is and, for a folder, its entries in stored order.
+#[boxed]
 pub async fn ls(
     getter: Arc<dyn BlockGetter>,
     cid: Cid,
@@ -189,6 +194,7 @@ impl From<Error> for UnreadEntry {
 pub type Listing = BoxStream<'static, Result<DirEntry, UnreadEntry>>;
 
 /// As [`ls`], and says which entry an error is about.
+#[boxed]
 pub async fn ls_each(getter: Arc<dyn BlockGetter>, cid: Cid) -> Result<(DirEntry, Listing)> {
     let node = Node::load(&*getter, &cid).await?;
     let this = node.entry(BString::default(), cid);
@@ -221,6 +227,7 @@ pub fn links(getter: Arc<dyn BlockGetter>, node: Node) -> BoxStream<'static, Res
 
 /// The entry that a listing shows for a link; only dag-pb is looked into. The size of a raw block that is not
 /// here is what the link says, which may be wrong.
+#[boxed]
 pub async fn describe(getter: &dyn BlockGetter, link: PbLink) -> Result<DirEntry> {
     if link.cid.codec() != DAG_PB {
         let size = match getter.size(&link.cid).await? {

@@ -4,8 +4,10 @@ use super::node::{DataType, PbNode, UnixFs};
 use super::{Attributes, BlockGetter, BlockSink, ImportOptions, ImportedDag, Node};
 use cid::{Cid, Version};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 
 /// Emits the new root. Attributes that are unset in `changes` keep their values.
+#[boxed]
 pub async fn restamp(
     blocks: &dyn BlockGetter,
     file: &Cid,

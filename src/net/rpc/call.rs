@@ -7,7 +7,7 @@ use bytes::Bytes;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::Timer;
+use pinfold_base::runtime::{boxed, Timer};
 use serde::{de::DeserializeOwned, Serialize};
 use std::future::{poll_fn, Future};
 use std::pin::Pin;
@@ -29,6 +29,19 @@ pub(super) enum CallSide {
 /// Only one task uses the channel, so the lock is never contended. It lets the handler and the cancellation
 /// watcher share the channel.
 pub(super) type SharedChannel = Arc<Mutex<FrameChannel>>;
+
+/// Hides the type of a message, so that the code that sends it is compiled once.
+pub(super) type FrameWriter<'a> = dyn Fn(&mut FrameChannel) -> Result<(), WireError> + Sync + 'a;
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], peer: PeerId, method: &str) -> Result<T> {
+    postcard::from_bytes(bytes).map_err(|_| invalid_message(peer, method))
+}
+
+fn invalid_message(peer: PeerId, method: &str) -> Error {
+    Error::corrupt(format!(
+        "peer {peer} sent an invalid message in the call \"{method}\"; it may run another version of pinfold"
+    ))
+}
 
 /// One call, seen from either end.
 ///
@@ -68,11 +81,15 @@ impl Call {
 
     /// Sends a value as one frame, waiting for the other end to keep up (bounded by the idle timeout).
     pub async fn send<T: Serialize + Sync>(&mut self, value: &T) -> Result<()> {
+        self.send_with(&|channel| channel.push_value(value)).await
+    }
+
+    pub(super) async fn send_with(&mut self, write: &FrameWriter<'_>) -> Result<()> {
         self.may_send()?;
         if self.must_flush() {
             self.flush().await?;
         }
-        self.push(|channel| channel.push_value(value))?;
+        self.push(write)?;
         self.flush_if_full().await
     }
 
@@ -99,13 +116,7 @@ impl Call {
     /// failed.
     pub async fn recv<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
         let Some(bytes) = self.recv_bytes().await? else { return Ok(None) };
-        let value = postcard::from_bytes(&bytes).map_err(|_| {
-            Error::corrupt(format!(
-                "peer {} sent an invalid message in the call \"{}\"; it may run another version of pinfold",
-                self.peer, self.method
-            ))
-        })?;
-        Ok(Some(value))
+        decode(&bytes, self.peer, &self.method).map(Some)
     }
 
     /// Receives the next frame as raw bytes, without copying a large body.
@@ -130,7 +141,11 @@ impl Call {
 
     /// Receives a value that must be there.
     pub async fn need<T: DeserializeOwned>(&mut self) -> Result<T> {
-        self.recv().await?.ok_or_else(|| {
+        decode(&self.need_bytes().await?, self.peer, &self.method)
+    }
+
+    pub(super) async fn need_bytes(&mut self) -> Result<Bytes> {
+        self.recv_bytes().await?.ok_or_else(|| {
             Error::corrupt(format!(
                 "peer {} ended the call \"{}\" too early; it may run another version of pinfold",
                 self.peer, self.method
@@ -139,6 +154,7 @@ impl Call {
     }
 
     /// Says that no more frames come from this end (caller side).
+    #[boxed]
     pub async fn finish(&mut self) -> Result<()> {
         if self.finished {
             return Ok(());
@@ -216,6 +232,7 @@ impl Call {
     }
 
     /// Explains a failed send, using the error that the remote end sent before it hung up, if any.
+    #[boxed]
     async fn reason(&mut self, error: WireError) -> Error {
         if self.end == CallSide::Callee || self.outcome.is_some() || !matches!(error, WireError::Gone) {
             return self.describe(error);

@@ -6,14 +6,16 @@
 //! let theirs = rpc.ask(peer, &CLOCK, &()).await?;                 // caller
 //! ```
 
+use super::call::{decode, FrameWriter};
 use super::{Call, Handler, MethodAccess, Rpc, PROTOCOL};
 use crate::lanes::Lane;
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use serde::{de::DeserializeOwned, Serialize};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -157,12 +159,24 @@ impl Rpc {
         Q: Serialize + Sync,
         A: DeserializeOwned,
     {
+        let Method { name, access, lane, limit, idle, .. } = *method;
+        let untyped = Method { name, access, lane, limit, idle, types: PhantomData };
+        decode(&self.ask_untyped(peer, &untyped, &|channel| channel.push_value(request)).await?, peer, name)
+    }
+
+    #[boxed]
+    async fn ask_untyped(
+        &self,
+        peer: PeerId,
+        method: &Method<(), ()>,
+        request: &FrameWriter<'_>,
+    ) -> Result<Bytes> {
         let Method { name, limit, .. } = *method;
         runtime::timeout(limit, &format!("the call \"{name}\" to peer {peer}"), async {
             let mut call = self.open(peer, method).await?;
-            call.send(request).await?;
+            call.send_with(request).await?;
             call.finish().await?;
-            let answer = call.need().await?;
+            let answer = call.need_bytes().await?;
             while call.recv_bytes().await?.is_some() {}
             Ok(answer)
         })

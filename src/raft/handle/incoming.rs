@@ -11,7 +11,7 @@ use crate::snapshot::{self, SnapshotChunk, SnapshotRequest, SnapshotSender};
 use crate::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::{came_as_witness, invitations, recoveries, Command, Member, RaftId, UpdateMember};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -54,6 +54,7 @@ impl Consensus {
     /// # Errors
     /// [`Kind::NotLeader`]: ask the leader; [`Kind::Conflict`] when it may have been committed before, beyond
     /// what this peer remembers; otherwise as [`Consensus::propose`].
+    #[boxed]
     pub async fn handle_propose(
         &self,
         from: PeerId,
@@ -92,6 +93,7 @@ impl Consensus {
     /// # Errors
     /// [`Kind::NotLeader`]: ask the leader; otherwise as [`Consensus::add_member`] and
     /// [`Consensus::remove_member`].
+    #[boxed]
     pub async fn handle_members(&self, from: PeerId, request: MemberRequest) -> Result<u64> {
         self.same_cluster(request.cluster_id, &from)?;
         let limit = self.inner.config.network_timeout;
@@ -118,6 +120,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`Kind::Unavailable`] if too many transfers are running, or a disk error.
+    #[boxed]
     pub async fn handle_snapshot(&self, from: PeerId, request: SnapshotRequest) -> Result<SnapshotTransfer> {
         self.same_cluster(request.cluster_id, &from)?;
         let known =
@@ -200,6 +203,7 @@ pub struct SnapshotTransfer {
 
 impl SnapshotTransfer {
     /// The next chunk; `None` after the end.
+    #[boxed]
     pub async fn next(&mut self) -> Result<Option<SnapshotChunk>> {
         let Some(mut snapshot_sender) = self.snapshot_sender.take() else { return Ok(None) };
         let (snapshot_sender, chunk) = runtime::unblock(move || {

@@ -4,7 +4,7 @@
 use super::Consensus;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::{Member, RaftRole};
 use std::fmt;
 use std::time::Duration;
@@ -82,6 +82,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Unavailable`] naming the missing voters, after `wait_for_leader` at the latest.
+    #[boxed]
     pub async fn majority(&self) -> Result<()> {
         let limit = self.inner.config.wait_for_leader;
         let confirmed = runtime::timeout(limit, "the answer of a majority", self.read_index());
@@ -91,6 +92,7 @@ impl Consensus {
 
     /// Waits until there is neither a leader nor a reachable majority, and names the missing voters. Callers
     /// use it to cancel work.
+    #[boxed]
     pub async fn majority_lost(&self) -> Error {
         while self.leader().is_some() || self.quorum().is_there() {
             runtime::sleep(POLL_INTERVAL).await;

@@ -29,7 +29,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{composed, fold};
 use pinfold_base::password::{Password, PasswordHash};
 use pinfold_base::random;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_cluster::accounts::{fingerprint, tokens, Accounts};
 use pinfold_net::{HostKeys, Key};
 use pinfold_state::roster;
@@ -234,6 +234,7 @@ impl Auth {
     }
 
     /// Verifies credentials. Failures are logged and counted.
+    #[boxed]
     pub async fn check(
         &self,
         presented: &PresentedCredentials,

@@ -97,8 +97,7 @@ pub(super) async fn answer(
             let mode = mode.ok_or_else(|| {
                 Error::invalid(format!("{first:?} is not a mode: use octal digits, such as 0644"))
             })?;
-            Box::pin(files.stamp(&find(files, &call.args[1])?, Attributes { mode: Some(mode), mtime: None }))
-                .await?;
+            files.stamp(&find(files, &call.args[1])?, Attributes { mode: Some(mode), mtime: None }).await?;
         }
         MfsCommand::Touch => {
             let nanos = mfs.count("mtime-nsecs")?.unwrap_or(0).min(999_999_999) as u32;
@@ -106,11 +105,9 @@ pub(super) async fn answer(
                 .number("mtime")
                 .filter(|secs| *secs != 0)
                 .map_or_else(Timestamp::now, |secs| Timestamp { secs, nanos });
-            Box::pin(files.stamp(
-                &find(files, first)?,
-                Attributes { mode: None, mtime: Some((time.secs, time.nanos)) },
-            ))
-            .await?;
+            files
+                .stamp(&find(files, first)?, Attributes { mode: None, mtime: Some((time.secs, time.nanos)) })
+                .await?;
         }
     }
     Ok(Reply::nothing())

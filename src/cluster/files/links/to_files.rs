@@ -10,6 +10,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::{AccessLevel, FolderAccess, LinkInfo, Role};
 use pinfold_base::{random, runtime};
 use pinfold_state::timers::TimerTarget;
@@ -98,6 +99,7 @@ impl Files {
         Timers(&self.service.local).start(vec![(TimerTarget::Link(id), end.secs)], options.life).await
     }
 
+    #[boxed]
     pub async fn share(&self, what: &NodePath, options: LinkOptions) -> Result<LinkInfo> {
         self.check_link(&options)?;
         self.check_write(what)?;
@@ -210,6 +212,7 @@ impl Files {
     }
 
     /// The open links that the viewer may know of, including those to pins, oldest first.
+    #[boxed]
     pub async fn links(&self) -> Result<Vec<LinkInfo>> {
         self.service.local.secret()?;
         let unconverted = compat::links::unexpired(&self.service.local)?;
@@ -230,6 +233,7 @@ impl Files {
     }
 
     /// Revokes a link of either kind.
+    #[boxed]
     pub async fn unshare(&self, id: EntryId) -> Result<()> {
         self.service.local.consensus().majority().await?;
         let link = self.tree.node(id)?.filter(|node| node.folder == LINKED);

@@ -8,6 +8,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::{FolderAccess, LinkInfo};
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
@@ -46,6 +47,7 @@ fn entry_of(link: &ShareLink, access: Option<FolderAccess>) -> Entry {
 
 impl Files {
     /// Creates a link to something that is pinned, or to a part of it.
+    #[boxed]
     pub async fn share_pinned(
         &self,
         what: &ContentPath,

@@ -3,11 +3,12 @@
 use crate::files::Files;
 use futures::TryStreamExt as _;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::tree::{EntrySetting, Lookup as _, Op, LINKED};
 
 impl Files {
     /// Lets the links of the caller's token stay open without it. They still end with its user.
+    #[boxed]
     pub(crate) async fn detach_links_from_token(&self) -> Result<()> {
         let Some(token) = self.principal.author.token else { return Ok(()) };
         self.prepare().await?;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::Role;
 use pinfold_ipfs::unixfs::{Attributes, BlockGetter, ImportSettings};
 use pinfold_state::roster::TokenScope;
@@ -81,6 +82,7 @@ impl DropBox {
     }
 
     /// Adds a file of at most `length` bytes. If its name is taken, it gets a number.
+    #[boxed]
     pub async fn put(&self, name: Name, length: u64, content: BoxStream<'_, Result<Bytes>>) -> Result<()> {
         let too_large = || Error::too_large("there is no room for this file: ask whoever gave you the link");
         let charge = length.max(LEAST_CHARGE);

@@ -9,6 +9,7 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator::repin::CopyState;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::TrackerStatus;
 use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, ReplicationFactors};
 use pinfold_state::Pin;
@@ -111,6 +112,7 @@ impl Files {
     }
 
     /// A node's copies. For a folder, reports the pin with the fewest.
+    #[boxed]
     pub async fn replica_summary(&self, node: &Node) -> Result<ReplicaSummary> {
         let boards = u16::try_from(self.service.local.holder_ids().len()).unwrap_or(u16::MAX);
         let mut pins = self.pins_of(node)?;

@@ -62,7 +62,7 @@ impl ExpiryJob {
         let versions = self.service.pins.thin_out(now, older).await?;
         // The root of a part can become complete without any change to the state.
         self.known = parts.is_empty().then(|| (applied, [next, files, versions].into_iter().flatten().min()));
-        Box::pin(self.service.pins.release_parts(parts)).await
+        self.service.pins.release_parts(parts).await
     }
 }
 

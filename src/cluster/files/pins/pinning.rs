@@ -8,7 +8,7 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_state::tree::{
     AddedClaim, Claim, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED, ROOT,
@@ -45,6 +45,7 @@ impl Files {
     }
 
     /// Catches up with a majority, then runs `check_entries` off the executor.
+    #[boxed]
     pub async fn check_pin(&self, cid: Cid) -> Result<()> {
         if self.principal.viewer == Viewer::Board {
             return Ok(());
@@ -55,6 +56,7 @@ impl Files {
     }
 
     /// Refuses options that the viewer may not pin a CID with.
+    #[boxed]
     pub async fn check_pinning(&self, cid: Cid, options: &PinOptions) -> Result<()> {
         self.principal.check_admin("pin")?;
         self.check_content(cid).await?;
@@ -67,6 +69,7 @@ impl Files {
 
     /// Pins as the REST API does: it changes the plain pin if there is one, or else the added entries of the
     /// CID, or else makes a plain pin.
+    #[boxed]
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
         self.service.local.check_writable()?;
         if self.service.local.has_claims()
@@ -88,6 +91,7 @@ impl Files {
     }
 
     /// Resolves `/ipfs/…`, `/ipns/…` or `/ipld/…`, then pins.
+    #[boxed]
     pub async fn pin_path(&self, path: ContentPath, mut options: PinOptions) -> Result<Pin> {
         self.service.local.check_writable()?;
         // A name's target can change, so pin its current target.
@@ -112,6 +116,7 @@ impl Files {
     /// Changes the added entries of a CID that has no plain pin; `None` if there are none that the viewer may
     /// change. After an upload, which never shortens an expiry, `uploaded_to` names the boards that have
     /// received it.
+    #[boxed]
     pub(crate) async fn repin(
         &self,
         cid: Cid,
@@ -210,6 +215,7 @@ impl Files {
 
     /// Creates a pinning-service request and ends the one that it replaces. A replaced added entry goes to
     /// Removed.
+    #[boxed]
     pub async fn request(
         &self,
         cid: Cid,

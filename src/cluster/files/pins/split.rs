@@ -136,7 +136,7 @@ impl Files {
             let successor = from.next.map_or(pin, |next| next.0);
             let mut others = from.pins().filter(|other| *other != successor);
             let replaces = others.next().filter(|_| others.next().is_none() && !from.is_splitting());
-            let is_verified = Box::pin(self.service.placement.confirm_copies(successor, replaces)).await?;
+            let is_verified = self.service.placement.confirm_copies(successor, replaces).await?;
             let to = if from.is_splitting() {
                 self.end_split(&pin, is_verified).await?;
                 Bundle::only(pin)

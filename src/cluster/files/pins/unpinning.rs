@@ -10,7 +10,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{AccessLevel, UnpinOutcome};
 use pinfold_state::tree::{
     expiries, split_folders, AddedClaim, Claim, ClaimEnd, EntryId, Lookup as _, Node, NodePath, Op, OpBatch,
@@ -24,6 +24,7 @@ const MAX_NAMED: usize = 100;
 impl Files {
     /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the
     /// entries of that name. Returns the pin as it was and, if it has files, what became of them.
+    #[boxed]
     pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<UnpinOutcome>)> {
         let ended = self.end_pin_and_requests(cid).await?;
         // The answer may have come from the leader, but this peer has applied the unpin.
@@ -50,6 +51,7 @@ impl Files {
     }
 
     /// Like [`Files::unpin`], but it never ends an entry.
+    #[boxed]
     pub async fn unpin_sparing_entries(&self, cid: Cid) -> Result<(Pin, Option<UnpinOutcome>)> {
         let ended = self.end_pin_and_requests(cid).await?;
         let ended =
@@ -257,6 +259,7 @@ impl Files {
     }
 
     /// Ends a request of the pinning service, which lists an added entry under its CID.
+    #[boxed]
     pub async fn end_request(&self, which: RequestId) -> Result<()> {
         self.principal.check_admin("unpin")?;
         match self.service.pins.end_request(which).await {
@@ -275,6 +278,7 @@ impl Files {
     }
 
     /// Ends the claims of the added entries that have expired. Returns the next expiry.
+    #[boxed]
     pub(crate) async fn expire_added(&self, now: Timestamp) -> Result<Option<Timestamp>> {
         let mut next = None;
         let mut after = Some(Vec::new());
@@ -329,6 +333,7 @@ impl Files {
     }
 
     /// Takes the unpinned entries off the list of Removed, because their content is about to be collected.
+    #[boxed]
     pub(crate) async fn forget_unpinned(&self) -> Result<()> {
         let mut batch = OpBatch::default();
         let mut removed = self.removed();

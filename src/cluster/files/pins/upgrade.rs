@@ -13,7 +13,7 @@ use cid::Cid;
 use futures::{stream, Stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::input::path::{Name, TreePath};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::tree::{
     AddedClaim, Claim, EntryId, FolderForm, LeaderNote, Lookup as _, Node, NodePath, Op, OpBatch,
     RemovalOrigin, StoredCid, REMOVED, ROOT,
@@ -136,6 +136,7 @@ impl Files {
 
     /// Converts versioned names that are paths, which releases before 0.12 kept as pins if the folder was
     /// missing. Returns the number of entries created.
+    #[boxed]
     pub(crate) async fn convert_paths(&self, gives_up: bool) -> Result<u64> {
         let mut names = self.all_names().await?;
         let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, |mut pins| {
@@ -242,6 +243,7 @@ impl Files {
     }
 
     /// Converts the pin that has a name, and its older versions, into the entry `name` of a folder.
+    #[boxed]
     pub async fn convert_name(&self, pin_name: &str, folder: &NodePath, name: &Name) -> Result<()> {
         if self.service.pins.holder_of(pin_name).await?.is_none() {
             return Ok(());

@@ -7,7 +7,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::input::search::NameSearch;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::AccessLevel;
 use pinfold_state::roster::Author;
 use pinfold_state::tree::{
@@ -161,6 +161,7 @@ impl Files {
 
     /// Permanently deletes one removed entry, or all that the caller may delete. Members may delete only from
     /// their own folders.
+    #[boxed]
     pub async fn forget(&self, id: Option<EntryId>) -> Result<()> {
         self.principal.check_unscoped("delete anything for good")?;
         let mut all = match id {
@@ -197,6 +198,7 @@ impl Files {
     }
 
     /// The current entry at a path, if any, and its earlier versions, newest first.
+    #[boxed]
     pub async fn versions(&self, path: &TreePath) -> Result<Vec<Node>> {
         let (folder, name) = path.split()?;
         let current = self.find(path)?.map(|node_path| node_path.node);

@@ -6,6 +6,7 @@ use crate::files::{new_id, now, Files, OnConflict, PlacedEntry, WriteTarget};
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::AccessLevel;
 use pinfold_state::tree::{
     Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Op, OwnSettings,
@@ -28,6 +29,7 @@ fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
 impl Files {
     /// Restores an entry to its original place. A folder merges with one of the same name; otherwise a taken
     /// name is numbered.
+    #[boxed]
     pub async fn restore(&self, id: EntryId) -> Result<PlacedEntry> {
         let path = self.one_removed(id, AccessLevel::Write)?;
         let folder = Box::pin(self.folder_for(&path)).await?;
@@ -47,6 +49,7 @@ impl Files {
     }
 
     /// Makes one of a path's earlier [versions](Files::versions) the current one.
+    #[boxed]
     pub async fn revert(&self, path: &TreePath, version: EntryId) -> Result<()> {
         let node = self.one_removed(version, AccessLevel::Write)?.node;
         self.place(&[Op::Review], &IncomingEntry::moved(node), &self.target(path, OnConflict::Replace)?)

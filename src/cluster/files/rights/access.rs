@@ -8,7 +8,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{Name, TreePath};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Viewer, DERIVED_IDS,
@@ -60,6 +60,7 @@ impl Files {
     }
 
     /// Gives every user a private folder.
+    #[boxed]
     pub(crate) async fn make_homes(&self) -> Result<()> {
         for (key, user) in &self.service.local.accounts().roster()?.users {
             let incoming = match self.home(key)? {
@@ -100,6 +101,7 @@ impl Files {
     }
 
     /// A folder with the totals of what the caller sees in it. Only the top folder can hide anything.
+    #[boxed]
     pub async fn with_visible_totals(&self, mut node: Node) -> Result<Node> {
         if node.id != ROOT || self.principal.viewer == Viewer::Board {
             return Ok(node);
@@ -116,6 +118,7 @@ impl Files {
     }
 
     /// Sets the quota of a top-level folder, which the admin need not be able to see.
+    #[boxed]
     pub async fn set_quota(&self, path: &TreePath, quota: Option<u64>) -> Result<()> {
         self.principal.check_admin("set quotas")?;
         let anywhere = Principal { viewer: Viewer::Board, ..(*self.principal).clone() };
@@ -214,6 +217,7 @@ impl Files {
     }
 
     /// Guards operations that reveal or change all folders: the viewer must own every restricted one.
+    #[boxed]
     pub async fn check_unrestricted(&self) -> Result<()> {
         if self.principal.is_limited() {
             self.principal.check_admin("do this")?;

@@ -9,7 +9,7 @@ use cid::Cid;
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{ContentVersion, GlobalPinInfo};
 use pinfold_ipfs::{RepoFacts, RepoStat};
 use pinfold_state::tree::{Lookup as _, ROOT};
@@ -50,6 +50,7 @@ impl PinView {
     }
 
     /// Returns the pin, or ipfs-cluster's error if the CID is not pinned.
+    #[boxed]
     pub async fn get(&self, cid: &Cid) -> Result<Pin> {
         self.0.check_cid(cid)?;
         self.0.service.local.allocation(cid).await
@@ -93,6 +94,7 @@ impl PinView {
 
     /// The pins that do not exist only for files, with their copies. `None` if [`PinView::with_summaries`] is
     /// the cheaper way.
+    #[boxed]
     pub async fn plain_with_summaries(&self) -> Result<Option<Vec<(Pin, ReplicaSummary)>>> {
         let Some(mut pins) = self.reading().plain_pins().await? else { return Ok(None) };
         pins.retain(|pin| self.0.shows(pin));
@@ -134,32 +136,38 @@ impl PinView {
     }
 
     /// Content sizes, read from the root blocks. A CID paired with `true` may be fetched from other boards.
+    #[boxed]
     pub async fn sizes(&self, wanted: &[(Cid, bool)]) -> Result<Vec<Option<u64>>> {
         wanted.iter().try_for_each(|(cid, _)| self.0.check_cid(cid))?;
         Ok(self.0.service.local.sizes_of(wanted).await)
     }
 
+    #[boxed]
     pub async fn status(&self, cid: &Cid, local: bool) -> Result<GlobalPinInfo> {
         self.0.check_cid(cid)?;
         self.reading().status(cid, local).await
     }
 
     /// How many blocks each holder has reached, by its peer id.
+    #[boxed]
     pub async fn blocks_reached(&self, pin: &Pin) -> Result<BTreeMap<String, u64>> {
         self.0.check_cid(&pin.cid)?;
         Ok(self.reading().blocks_reached(pin).await)
     }
 
+    #[boxed]
     pub async fn visibilities(&self, cids: Vec<Cid>) -> Result<Vec<PinVisibility>> {
         cids.iter().try_for_each(|cid| self.0.check_cid(cid))?;
         Ok(self.0.service.network.visibilities(cids).await)
     }
 
     /// The ids of the boards whose statuses may describe an outdated version of a pin.
+    #[boxed]
     pub async fn lagging(&self) -> Arc<[String]> {
         self.reading().lagging().await.iter().map(ToString::to_string).collect()
     }
 
+    #[boxed]
     pub async fn status_all(&self, filter: StatusFilter, local: bool) -> Result<Statuses> {
         Ok(self.visible(self.reading().status_all(filter, local).await?))
     }
@@ -169,6 +177,7 @@ impl PinView {
         all.try_filter(move |info| ready(files.check_named(&info.cid).is_ok())).boxed()
     }
 
+    #[boxed]
     pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, PinHealth)>> {
         self.0.check_cid(cid)?;
         self.reading().holding(cid).await
@@ -183,20 +192,24 @@ impl PinView {
         self.reading().ipfs_addresses(pin)
     }
 
+    #[boxed]
     pub async fn recover(&self, cid: &Cid, local: bool) -> Result<GlobalPinInfo> {
         self.0.check_cid(cid)?;
         self.changing()?.recover(cid, local).await
     }
 
+    #[boxed]
     pub async fn recover_all(&self, local: bool) -> Result<Statuses> {
         Ok(self.visible(self.changing()?.recover_all(local).await?))
     }
 
+    #[boxed]
     pub async fn sync(&self, cid: &Cid, local: bool) -> Result<GlobalPinInfo> {
         self.0.check_cid(cid)?;
         self.changing()?.sync(cid, local).await
     }
 
+    #[boxed]
     pub async fn sync_all(&self, local: bool) -> Result<Statuses> {
         Ok(self.visible(self.changing()?.sync_all(local).await))
     }
@@ -208,12 +221,14 @@ impl PinView {
     }
 
     /// Makes a plain pin, whatever entries the CID has.
+    #[boxed]
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
         self.0.check_pinning(cid, &options).await?;
         self.changing()?.pin(cid, options).await
     }
 
     /// Like `pin`, then streams the number of blocks that the holders have reached until they finish.
+    #[boxed]
     pub async fn pin_and_follow(
         &self,
         cid: Cid,
@@ -225,33 +240,40 @@ impl PinView {
 
     /// Pins content that the caller has stored in this board's node. Permissions are still checked, because
     /// an archive can name a root without containing its blocks.
+    #[boxed]
     pub async fn pin_local_content(&self, cid: Cid) -> Result<Pin> {
         self.0.check_pinning(cid, &PinOptions::default()).await?;
         self.changing()?.pin_local_content(cid).await
     }
 
     /// The request that currently holds a name.
+    #[boxed]
     pub async fn holder_of(&self, name: &str) -> Result<Option<RequestId>> {
         self.reading().holder_of(name).await
     }
 
     /// The versions of a named pin.
+    #[boxed]
     pub async fn versions(&self, name: &str) -> Result<Vec<ContentVersion>> {
         self.reading().versions(name).await
     }
 
+    #[boxed]
     pub async fn bring_back(&self, name: &str, cid: Cid) -> Result<()> {
         self.changing()?.bring_back(name, cid).await
     }
 
+    #[boxed]
     pub async fn forget_version(&self, name: &str, cid: Cid) -> Result<()> {
         self.changing()?.forget_version(name, cid).await
     }
 
+    #[boxed]
     pub async fn repo_stat(&self) -> RepoStat {
         self.reading().repo_stat().await
     }
 
+    #[boxed]
     pub async fn repo_facts(&self) -> RepoFacts {
         self.reading().repo_facts().await
     }
@@ -263,6 +285,7 @@ impl PinView {
 
     /// For each board in turn: the CIDs that it has removed, in at least one batch, and then its error if it
     /// had one.
+    #[boxed]
     pub async fn collect_garbage(
         &self,
         local: bool,
@@ -274,6 +297,7 @@ impl PinView {
     }
 
     /// Collects garbage on all boards, and streams each CID as it is removed.
+    #[boxed]
     pub async fn stream_garbage(&self) -> Result<BoxStream<'static, Result<String>>> {
         let pins = self.changing()?;
         let shows_cids = self.0.before_collection().await;

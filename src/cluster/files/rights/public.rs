@@ -6,7 +6,7 @@ use crate::Principal;
 use cid::Cid;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_state::mark_in;
 use pinfold_state::public::PublicChange;
@@ -52,6 +52,7 @@ impl Files {
         Ok(cid.filter(|_| pin.is_some_and(|pin| pin.mark() == Some(true))))
     }
 
+    #[boxed]
     pub async fn mark(&self, what: &NodePath, public: bool) -> Result<()> {
         self.set_mark(what, public).await?;
         self.audit(&marking(&audited(&what.path(), what.access()), public)).await;
@@ -131,6 +132,7 @@ impl Files {
     }
 
     /// Making a pin private also unmarks the files and folders with its CID.
+    #[boxed]
     pub async fn mark_pin(&self, cid: Cid, public: bool) -> Result<()> {
         self.principal.check_admin("publish")?;
         self.check_pin(cid).await?;

@@ -4,6 +4,7 @@ use crate::files::{Files, SharedEntry};
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{TreePath, MAX_DEPTH};
+use pinfold_base::runtime::boxed;
 use pinfold_state::tree::{EntryId, Lookup as _, MoveRecord, NodePath, Viewer, REMOVED, ROOT};
 use std::collections::BTreeSet;
 
@@ -33,6 +34,7 @@ impl Files {
     }
 
     /// The grant for the entry at a path and, if `is_recursive`, for its descendants.
+    #[boxed]
     pub async fn read_grant(&self, path: &TreePath, is_recursive: bool) -> Result<ReadGrant> {
         let mut grant = ReadGrant::new(self, None);
         if self.principal.viewer == Viewer::Board {

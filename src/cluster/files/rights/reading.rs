@@ -5,7 +5,7 @@ use crate::files::Files;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
@@ -39,6 +39,7 @@ impl Files {
     }
 
     /// The IPFS node, for a request whose CIDs all appear in `texts`.
+    #[boxed]
     pub async fn ipfs_for(&self, texts: &[String]) -> Result<Arc<dyn Ipfs>> {
         self.principal.check_unlimited()?;
         self.check_contents(texts).await?;
@@ -48,6 +49,7 @@ impl Files {
 
     /// As [`Files::check_named`], but also for what is inside uploaded folders. That can take a walk through
     /// the tree.
+    #[boxed]
     pub async fn check_contents(&self, texts: &[String]) -> Result<()> {
         for cid in texts.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
             self.check_content(cid).await?;
@@ -57,6 +59,7 @@ impl Files {
 
     /// Refuses CIDs that [`Files::check_contents`] would have to search the tree for, which is too slow for
     /// every block of a pin.
+    #[boxed]
     pub async fn check_without_search(&self, cids: Vec<Cid>) -> Result<()> {
         let files = self.clone();
         let check =
@@ -66,6 +69,7 @@ impl Files {
 
     /// Reads the blocks of these CIDs for a backup. It gives up on a block as soon as no reachable board has
     /// it.
+    #[boxed]
     pub async fn backup_reader(&self, cids: &[String]) -> Result<Arc<dyn BlockGetter>> {
         let blocks = self.ipfs_for(cids).await?.block_reader(true)?;
         Ok(self.service.placement.only_stored(blocks))

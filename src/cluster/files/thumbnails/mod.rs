@@ -20,7 +20,7 @@ use cid::Cid;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_ipfs::unixfs::{self, BlockGetter};
 use pinfold_state::tree::{Entry, EntryId};
 use pinfold_thumbnail::{Failure, PictureInfo};
@@ -151,6 +151,7 @@ impl Thumbnails {
 
 impl Files {
     /// A file's thumbnail and the date it was taken, or `None` if the board is too busy with other pictures.
+    #[boxed]
     pub async fn picture_info(
         &self,
         source: &PictureSource,

@@ -15,7 +15,7 @@ use holder::PendingCommit;
 use listing::{ItemQueue, UploadItem, UploadListing};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::raw;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{AddedOutput, Shortfall};
 use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportSettings, ImportedDag};
 use pinfold_state::tree::EntryKind;
@@ -130,6 +130,7 @@ pub enum AddPart {
 
 impl Files {
     /// Adds the parts of an upload. Only an admin's may be pinned outside the file tree.
+    #[boxed]
     pub async fn add(
         &self,
         options: AddOptions,
@@ -153,6 +154,7 @@ impl FileService {
     ///
     /// # Errors
     /// Invalid options and allocation failures are returned here, before anything is read.
+    #[boxed]
     pub(crate) async fn add(
         self: &Arc<Self>,
         caller: Files,

@@ -6,7 +6,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::ImportSettings;
 use pinfold_state::tree::{Claim, Entry, EntryKind, EntrySetting, Node, NodePath, Op, OpBatch};
 use pinfold_state::Command;
@@ -65,6 +65,7 @@ fn listed((path, node): (String, Node)) -> ManifestEntry {
 impl Files {
     /// Omits entries that must be uploaded even if unchanged: files without a copy, and added entries, which
     /// the upload makes ordinary.
+    #[boxed]
     pub async fn manifest(
         &self,
         folder: &NodePath,
@@ -138,6 +139,7 @@ impl Files {
     }
 
     /// Sets the times and modes of files below a folder, which must still have these CIDs.
+    #[boxed]
     pub async fn touch(&self, folder: &TreePath, entries: Vec<ManifestEntry>) -> Result<()> {
         let mut batch = OpBatch::default();
         for entry in entries {

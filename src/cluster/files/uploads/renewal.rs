@@ -7,6 +7,7 @@ use crate::files::Files;
 use crate::AddOptions;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_state::tree::{
     AddedClaim, Claim, Entry, EntrySetting, Lookup as _, NodePath, Op, ReplicationFactors,
 };
@@ -75,6 +76,7 @@ impl Files {
 
     /// Like `renew_folder`, for a merge that uploaded only the differences. `cid` and `files` describe the
     /// client's whole folder.
+    #[boxed]
     pub async fn finish_merge(
         &self,
         folder: &NodePath,

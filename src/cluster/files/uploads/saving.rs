@@ -8,7 +8,7 @@ use crate::files::place::{inherit, IncomingEntry};
 use crate::files::{now, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::{is_clutter, Name};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::tree::{
     continues, Arrival, EntryId, EntryKind, FormerPlace, Lookup as _, MoveRecord, Node, NodePath, Op, Tree,
     REMOVED, ROOT,
@@ -105,6 +105,7 @@ impl Files {
 
     /// Makes a new file the next version of one just deleted at the same path. `upload` is how long its
     /// upload took.
+    #[boxed]
     pub async fn continue_deleted(&self, new: EntryId, upload: Duration) -> Result<()> {
         let removed = recent_removals(&self.tree, DELETED_WITHIN + upload)?;
         if removed.is_empty() {

@@ -12,6 +12,7 @@ use futures::stream::{BoxStream, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
+use pinfold_base::runtime::boxed;
 use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportSettings};
 use pinfold_state::tree::{
     Entry, EntryKind, EntrySetting, FolderForm, Lookup as _, NodePath, Op, ReplicationFactors, StoredCid,
@@ -42,6 +43,7 @@ impl Checksums {
 impl Files {
     /// Stores one file. `attributes` go into the entry, and do not affect the CID. So do the `checksums`, if
     /// they are set by the end of the content.
+    #[boxed]
     pub async fn write(
         &self,
         target: &WriteTarget,
@@ -98,7 +100,7 @@ impl Files {
             (entry_of("", EntryKind::File, done, attributes)?, Some(StoredCid(done.cid)));
         subtree.top.properties.extend(checksums.map(|sums| sums.property(&done.cid)));
         let first = condition.into_iter().chain(self.claim_ops(&pin)?).collect();
-        let placed = Box::pin(self.insert_subtree(first, subtree, target, true)).await?;
+        let placed = self.insert_subtree(first, subtree, target, true).await?;
         let shortfall = stored.shortfall;
         stored.done();
         self.service.thumbnails.queue_uploads(may_need_thumbnail(&placed.entry).then_some(placed.entry.id));
@@ -106,6 +108,7 @@ impl Files {
     }
 
     /// Attaches a small picture to a file.
+    #[boxed]
     pub async fn set_preview(&self, file: &NodePath, picture: &[u8]) -> Result<()> {
         self.check_write(file)?;
         let mut upload = BlockUpload::begin(&self.service, copies_options(file.copies())).await?;
@@ -120,6 +123,7 @@ impl Files {
 
     /// Sets a mode or time in the UnixFS node as well as in the entry, which changes the CID as it does in
     /// Kubo.
+    #[boxed]
     pub async fn stamp(&self, what: &NodePath, attributes: Attributes) -> Result<()> {
         if let Some(FolderForm { cid_v1, mode, mtime }) = what.node.as_folder().map(|folder| folder.form) {
             let form =

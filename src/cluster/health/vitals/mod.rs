@@ -19,6 +19,7 @@ use libp2p::multiaddr::{Multiaddr, Protocol};
 use parking_lot::Mutex;
 use pinfold_base::advice::own;
 use pinfold_base::error::Error;
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -144,6 +145,7 @@ impl HealthService {
     }
 
     /// The vitals of all members.
+    #[boxed]
     pub(crate) async fn vitals(&self, with_history: bool) -> Vec<BoardVitals> {
         let asked = self.local.consensus.members().into_iter().map(|member| async move {
             let answer = match self.local.consensus.answers(&member) {

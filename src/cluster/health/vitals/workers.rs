@@ -4,6 +4,7 @@ use super::{space, NetworkTraffic};
 use crate::{HealthService, PEER_TIMEOUT};
 use async_trait::async_trait;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_base::{durable, runtime};
 use smol::Task;
@@ -34,6 +35,7 @@ impl HealthService {
     }
 
     /// Call this when the disk is awake anyway. A peer that has run only briefly has nothing worth writing.
+    #[boxed]
     pub(crate) async fn save_space_history(&self) {
         if self.vitals.started.elapsed() < SAMPLE_EVERY {
             return;

@@ -12,6 +12,7 @@ use crate::PEER_TIMEOUT;
 use cid::Cid;
 use futures::stream::BoxStream;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_net::rpc::{Method, StreamOf};
 use pinfold_state::store::Table;
@@ -36,12 +37,14 @@ pub(super) fn answers(calls: &Handlers<'_, PinService>) {
 impl PinService {
     /// Compares one CID with IPFS on every peer that holds it (or here), and returns the fresh status. A peer
     /// whose IPFS cannot be asked is a `cluster_error` with the reason.
+    #[boxed]
     pub async fn sync(&self, cid: &Cid, local: bool) -> Result<GlobalPinInfo> {
         self.ask_all(cid, local, &SYNC_ONE).await
     }
 
     /// Compares everything with IPFS on every peer (or here). Yields what changed or is in error, including
     /// all pins of a peer that could not compare. Fails if no peer could.
+    #[boxed]
     pub async fn sync_all(&self, local: bool) -> BoxStream<'static, Result<GlobalPinInfo>> {
         let peers = self.rows(local, &SYNC, &()).await;
         // The state is needed only to list the pins of peers that do not answer.

@@ -28,7 +28,7 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use list::FormerPin;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::{IpfsPin, WantedRoot, WantedWhere};
 use pinfold_state::store::{StateStore, Table};
@@ -175,6 +175,7 @@ impl PlacementService {
     }
 
     /// One round over the list.
+    #[boxed]
     pub(crate) async fn settle_leftovers(self: &Arc<Self>, deletion: Deletion<'_>) -> Result<RoundReport> {
         let mut report = RoundReport::default();
         if !self.leftovers.list.exists()? {

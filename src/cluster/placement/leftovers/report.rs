@@ -11,6 +11,7 @@ use futures::future::join_all;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::Viewer;
 use pinfold_state::Member;
@@ -113,6 +114,7 @@ impl PlacementService {
     }
 
     /// The boards in reach that have leftovers, each with at most `limit` of them.
+    #[boxed]
     pub(crate) async fn boards_with_leftovers(&self, limit: u32) -> Vec<BoardLeftovers> {
         let asked = self.boards_in_reach().map(|board| async move {
             let (count, pins) = self.local.rpc.ask(board.peer_id, &LIST, &limit).await.ok()?;
@@ -127,6 +129,7 @@ impl PlacementService {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
+    #[boxed]
     pub async fn leftovers(&self, by: &Principal) -> Result<Vec<BoardLeftovers>> {
         by.check_admin("list leftovers")?;
         let mut boards = self.boards_with_leftovers(MAX_LISTED).await;
@@ -138,6 +141,7 @@ impl PlacementService {
     }
 
     /// Deletes the leftovers that were listed with these handles, and no others.
+    #[boxed]
     pub async fn delete_listed_leftovers(&self, by: &Principal, handles: &[String]) -> Result<()> {
         by.check_admin("delete leftovers")?;
         self.local.check_writable()?;
@@ -179,6 +183,7 @@ impl PlacementService {
     }
 
     /// Deletes one leftover, or all, on the boards in reach. The next collection frees their space.
+    #[boxed]
     pub async fn delete_leftovers(&self, by: &Principal, only: Option<Cid>) -> Result<()> {
         by.check_admin("delete leftovers")?;
         self.local.check_writable()?;

@@ -18,7 +18,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_allocator::repin::{CopyState, HolderState};
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::RootSource;
 use pinfold_ipfs::{ReleaseGuard, WantedRoot, WantedWhere};
@@ -119,6 +119,7 @@ impl CollectionGuard {
     }
 
     /// Returns the pins whose blocks this board may drop. Takes at most one page.
+    #[boxed]
     pub(crate) async fn releasable(&mut self, cids: &[Cid]) -> Result<HashSet<Cid>> {
         let (service, log) = (&self.service, &self.service.repin.released);
         let holders = service.whole_copies(cids, service.local.me).await?;

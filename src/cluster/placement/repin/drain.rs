@@ -17,6 +17,7 @@ use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_base::{durable, runtime};
 use pinfold_net::rpc::Method;
 use pinfold_state::Pin;
@@ -86,6 +87,7 @@ impl PlacementService {
     }
 
     /// Sets or clears a peer's drained flag.
+    #[boxed]
     pub(crate) async fn set_drained(&self, peer: PeerId, yes: bool) -> Result<()> {
         self.local.rpc.ask(peer, &DRAIN, &yes).await?;
         // Record it locally, because the peer's broadcast may not have reached us yet.
@@ -151,6 +153,7 @@ impl PlacementService {
     }
 
     /// Sets and broadcasts the drained flag without persisting it. Returns its previous value.
+    #[boxed]
     pub(crate) async fn announce_drained(&self, yes: bool) -> bool {
         let was = self.repin.drained.swap(yes, Ordering::SeqCst);
         if was != yes {

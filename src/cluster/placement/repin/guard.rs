@@ -19,7 +19,7 @@ use pinfold_allocator::repin::{self, CopyState, HolderState};
 use pinfold_allocator::verification::Verifications;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::random;
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_state::{Pin, PinMode};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -78,6 +78,7 @@ impl PlacementService {
     ///
     /// Takes as long as copies are being fetched, repaired or read, which can be hours; dropping the future
     /// gives up. False if the pin does not exist, or if nothing has advanced for some seconds.
+    #[boxed]
     pub(crate) async fn confirm_copies(&self, cid: Cid, replaces: Option<Cid>) -> Result<bool> {
         let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
             let members = self.local.holder_ids();
@@ -92,6 +93,7 @@ impl PlacementService {
 
     /// Asks the guard whether a board may give up its copies of these pins. Returns those for which it may,
     /// each with the holders that have verified theirs.
+    #[boxed]
     pub(crate) async fn verify_other_copies(
         &self,
         board: PeerId,

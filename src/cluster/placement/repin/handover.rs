@@ -16,7 +16,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_allocator::repin;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
 use pinfold_state::{Event, Pin};
 use std::collections::BTreeSet;
@@ -164,6 +164,7 @@ impl PlacementService {
     /// # Errors
     /// [`pinfold_base::Kind::Conflict`] when that cannot be achieved; others when the leader cannot be
     /// reached.
+    #[boxed]
     pub(crate) async fn hand_over_copies(
         self: &Arc<Self>,
         peer: PeerId,

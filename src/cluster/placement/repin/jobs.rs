@@ -14,7 +14,7 @@ use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_net::rpc::{Method, ResponseSink, StreamOf};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
@@ -125,6 +125,7 @@ impl PlacementService {
     /// can hold, or that made no progress for a minute. The peer can still get new pins while it is a member
     /// and not [drained](PlacementService::drain). Progress goes to `sender`, and closing that channel ends
     /// the job early.
+    #[boxed]
     pub async fn vacate(&self, peer: PeerId, sender: Option<Sender<MoveProgress>>) -> Result<MoveProgress> {
         self.follow(&MoveJob::Vacate(peer.to_bytes()), sender.as_ref()).await
     }

@@ -9,7 +9,7 @@ use libp2p::PeerId;
 use pinfold_allocator::repin::CopyState;
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::spill::FingerprintSet;
 use pinfold_base::text::counted;
 use pinfold_state::tree::{Viewer, ROOT};
@@ -62,6 +62,7 @@ pub struct StrandedPart {
 
 impl PlacementService {
     /// Picks a large one among the lost pins of which `board` has a part.
+    #[boxed]
     pub(crate) async fn stranded_part(&self, board: PeerId, lost: &[Cid]) -> Result<Option<StrandedPart>> {
         if lost.is_empty() {
             return Ok(None);

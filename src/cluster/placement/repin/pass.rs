@@ -15,7 +15,7 @@ use libp2p::PeerId;
 use pinfold_allocator::guard::CopyEvidence;
 use pinfold_allocator::repin::{grow, settle, CandidatePool, CopyState, HolderState, PinPlacement};
 use pinfold_base::error::{Context, Error, Result};
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::text::counted;
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
@@ -533,6 +533,7 @@ impl PlacementService {
     }
 
     /// What these peers have of these pins, at most [`PAGE`] each.
+    #[boxed]
     pub(crate) async fn held_by(
         &self,
         asked: BTreeMap<PeerId, Vec<Cid>>,

@@ -11,6 +11,7 @@ use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ impl Preferences {
 
 impl PlacementService {
     /// Tells the leader who should keep a pin, before the change that gives it too many holders is proposed.
+    #[boxed]
     pub(crate) async fn prefer_holders(&self, cid: &Cid, peers: &[PeerId]) {
         let Some(leader) = self.local.consensus.leader().filter(|_| !peers.is_empty()) else { return };
         let preferred = PreferredHolders {

@@ -10,6 +10,7 @@ use crate::placement::PlacementService;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_base::types::Alert;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ const PAGE: usize = 5_000;
 
 /// Reports the copies that are missing because a peer is silent, if there are any. `silence` is the alert of
 /// its ping.
+#[boxed]
 pub(crate) async fn report_unreplaced(service: Arc<PlacementService>, silence: Alert) {
     let Ok(peer) = silence.metric.peer.parse::<PeerId>() else { return };
     match service.short_without(peer).await {

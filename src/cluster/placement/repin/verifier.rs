@@ -15,7 +15,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_allocator::verification::{LEASE_MS, WINDOW};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
@@ -188,6 +188,7 @@ impl Verifier {
 
 impl PlacementService {
     /// Whether this board certainly has nothing of a pin.
+    #[boxed]
     pub(crate) async fn lacks(&self, cid: Cid) -> bool {
         let key = cid.to_bytes();
         let row = self.local.state.get(Table::Local, &key);

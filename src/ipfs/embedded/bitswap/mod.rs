@@ -39,6 +39,7 @@ use futures::channel::oneshot;
 use libp2p::PeerId;
 use link::Shared;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_net::Host;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
@@ -129,6 +130,7 @@ impl Bitswap {
     /// # Errors
     /// [`pinfold_base::Kind::Invalid`] for a hash that cannot be verified,
     /// [`pinfold_base::Kind::Unavailable`] when Bitswap is closed.
+    #[boxed]
     pub async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         self.fetch_in(COMMON, cid).await
     }
@@ -227,6 +229,7 @@ pub struct Session {
 
 impl Session {
     /// As [`Bitswap::fetch`].
+    #[boxed]
     pub async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         self.bitswap.fetch_in(self.id, cid).await
     }

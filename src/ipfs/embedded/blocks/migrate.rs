@@ -13,7 +13,7 @@ use super::segment::{name_of, BlockLocation, Record};
 use super::writer::WriterOp;
 use super::{rebuild, BlockStore, Shared};
 use pinfold_base::error::{Context as _, Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use rustix::fs::OFlags;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -191,6 +191,7 @@ impl BlockStore {
     }
 
     /// Does nothing if the index has the current format.
+    #[boxed]
     pub async fn migrate(&self) -> Result<()> {
         if !self.shared.index.is_migrating() {
             return Ok(());

@@ -76,7 +76,7 @@ use lost::{LossRecord, LossTracker};
 use parking_lot::Mutex;
 use pinfold_base::durable::FileLock;
 use pinfold_base::error::{Context, Error, Result};
-use pinfold_base::runtime::{self, Notify};
+use pinfold_base::runtime::{self, boxed, Notify};
 use roaring::RoaringTreemap;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -320,6 +320,7 @@ impl BlockStore {
     /// # Errors
     /// [`pinfold_base::Kind::TooLarge`] for an oversized block, [`pinfold_base::Kind::Full`] at a limit,
     /// [`pinfold_base::Kind::Io`].
+    #[boxed]
     pub async fn put(&self, blocks: Vec<(Cid, Bytes)>, durability: Durability) -> Result<()> {
         self.put_under(0, blocks, durability).await
     }
@@ -347,6 +348,7 @@ impl BlockStore {
     }
 
     /// Makes everything put so far durable.
+    #[boxed]
     pub async fn sync(&self) -> Result<()> {
         self.ask(|reply| WriterOp::Put {
             blocks: Vec::new(),
@@ -493,6 +495,7 @@ impl BlockStore {
     }
 
     /// Writes the index and stops the writer. Later puts fail; reads still work.
+    #[boxed]
     pub async fn close(&self) {
         let _ = self.ask(|reply| WriterOp::Commit { reply }).await;
         self.writer.ops.close();
@@ -504,6 +507,7 @@ impl BlockStore {
 
     /// Closes the store, and lets it be opened again although requests still have handles to it. Whatever
     /// needs the database then fails for them.
+    #[boxed]
     pub async fn release(&self) {
         self.close().await;
         let shared = self.shared.clone();

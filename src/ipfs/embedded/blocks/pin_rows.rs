@@ -9,6 +9,7 @@ use super::writer::WriterOp;
 use super::{BlockStore, Shared};
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -47,6 +48,7 @@ pub struct PendingWrite {
 
 impl PendingWrite {
     /// Performs the flush or commit that this write needs, which also covers all others waiting for it.
+    #[boxed]
     pub async fn flush(self) -> Result<()> {
         match self.barrier {
             barrier if self.store.shared.pins.has_passed(barrier) => Ok(()),

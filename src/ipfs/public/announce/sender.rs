@@ -11,7 +11,7 @@ use futures::AsyncWriteExt as _;
 use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_net::public::MAX_PACKET;
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -53,6 +53,7 @@ impl<'a> Sender<'a> {
 
     /// Waits until the board is reachable, connected and within its daily limit, and announcing is not
     /// suspended.
+    #[boxed]
     pub async fn ready(&self) {
         let node = self.node;
         while node.reach.verdict().addresses().is_empty()
@@ -69,6 +70,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Sends the records of neighbouring keys, and returns those that are announced.
+    #[boxed]
     pub async fn send(&mut self, keys: &[ContentKey], blocks: &PublicBlocks) -> Vec<Position> {
         let (node, reach) = (self.node, self.node.reach.verdict());
         if reach.addresses().is_empty() {

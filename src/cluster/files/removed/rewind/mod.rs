@@ -13,7 +13,7 @@ mod timeline;
 use crate::files::{now, Files};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{RewindReport, SkippedPath};
 use pinfold_state::tree::{Lookup as _, NodePath, Op, OpBatch, REMOVED};
 use plan::{PlannedStep, RewindPlan};
@@ -24,6 +24,7 @@ const MAX_LISTED: usize = 1_000;
 impl Files {
     /// Puts back the entries that were removed, replaced or moved since `to`, and removes those added or
     /// restored since. Entries moved in from elsewhere stay.
+    #[boxed]
     pub async fn rewind(&self, folder: &NodePath, to: Timestamp, is_dry_run: bool) -> Result<RewindReport> {
         self.check_write(folder)?;
         if !folder.node.is_folder() {

@@ -11,6 +11,7 @@ use libp2p::PeerId;
 use pinfold_allocator as allocator;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
 use pinfold_ipfs::unixfs::BlockSink;
 use pinfold_state::Pin;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub(crate) struct BlockUpload {
 }
 
 impl BlockUpload {
+    #[boxed]
     pub(crate) async fn begin(service: &Arc<FileService>, options: PinOptions) -> Result<BlockUpload> {
         let (holders, allocations) = service.holders(&options, false).await?;
         let fanout = Box::new(service.fanout(&holders, &allocations, service.needs(&options))?);
@@ -87,6 +89,7 @@ impl BlockUpload {
     }
 
     /// Flushes the blocks and returns the pin of their single root.
+    #[boxed]
     pub(crate) async fn finish(mut self, root: Cid) -> Result<(Pin, PendingCommit)> {
         let committing = self.flush().await?;
         Ok((self.pin(root)?, committing))

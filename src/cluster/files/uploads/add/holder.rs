@@ -26,7 +26,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::types::Shortfall;
 use pinfold_ipfs::{Block, Ipfs, Lease, UploadWriter};
 use pinfold_net::rpc::{Bidirectional, Call, Method};
@@ -129,6 +129,7 @@ impl Drop for PendingCommit {
 
 impl GcGuard {
     /// Starts protecting the blocks that this peer receives.
+    #[boxed]
     pub(crate) async fn begin(service: &FileService) -> Result<GcGuard> {
         if let Some(lease) = service.local.ipfs.lease().await? {
             return Ok(GcGuard::Lease(lease));
@@ -341,6 +342,7 @@ pub(crate) fn answers(calls: &Handlers<'_, FileService>) {
 
 impl FileService {
     /// Whether a board is receiving an upload, or may be. Peers before 0.12 lack this call and count as idle.
+    #[boxed]
     pub(crate) async fn is_receiving(&self, board: PeerId) -> bool {
         self.local.rpc.ask(board, &RECEIVING, &()).await.unwrap_or_else(|error| error.kind() != Kind::Version)
     }

@@ -156,7 +156,7 @@ impl TreeUpload {
             .await?;
         }
         ops.extend(self.files.claim_ops(&pin)?);
-        let mut placed = Box::pin(self.files.insert_subtree(ops, subtree, &self.target, true)).await?;
+        let mut placed = self.files.insert_subtree(ops, subtree, &self.target, true).await?;
         self.pictures.extend(may_need_thumbnail(&placed.entry).then_some(placed.entry.id));
         service.thumbnails.queue_uploads(self.pictures.drain(..));
         // The pin's mark covers only this version of a folder, so mark the entry too, unless that would
