@@ -5,7 +5,6 @@
 //! | `listeners` | opening the APIs, and opening them again when service.json has changed |
 //! | `certificate` | the certificate that the cluster issues to this board |
 //! | `compat` | support for the command line of older releases |
-//! | `own` | a client for the daemon of a folder on this machine |
 //! | `query`, `multipart` | parsing options and uploads |
 //! | `lines` | fast serialisation of long listings |
 //! | `serving` | content over HTTP, for every API that shows files |
@@ -33,13 +32,11 @@ mod control;
 mod dav;
 pub mod gateway;
 pub mod http;
-pub mod human;
 mod lines;
 mod listeners;
 mod listing;
 pub mod metrics;
 pub mod multipart;
-pub mod own;
 pub mod page;
 pub mod pinning;
 pub mod proxy;

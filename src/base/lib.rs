@@ -11,6 +11,8 @@
 //! | [`durable`] | files and folders that survive a power failure |
 //! | [`lookup`] | whether a file is there, missing or out of reach |
 //! | [`tls`], [`web`], [`password`], [`random`] | certificates; third-party web servers; password hashes; random bytes |
+//! | [`endpoint`], [`token`] | connecting to an API; signed bearer tokens |
+//! | [`text`], [`humanize`] | counts, sizes and times in words |
 //! | [`snap`] | what differs inside the snap |
 //! | [`planted`] | deliberate bugs, which the tests must find |
 //!
@@ -28,7 +30,9 @@ pub mod boot;
 pub mod budget;
 pub mod clock;
 pub mod durable;
+pub mod endpoint;
 pub mod error;
+pub mod humanize;
 pub mod input;
 pub mod log;
 pub mod lookup;
@@ -41,6 +45,7 @@ pub mod snap;
 pub mod spill;
 pub mod text;
 pub mod tls;
+pub mod token;
 pub mod types;
 pub mod web;
 pub mod worker;

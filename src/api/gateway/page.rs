@@ -3,7 +3,6 @@
 //! Entries are sent as they are read, so that a folder of any size needs no more memory than a small one.
 
 use super::path::GatewayPath;
-use crate::human;
 use crate::serving::blocks::BlockReader;
 use crate::serving::markup::escape;
 use crate::serving::page::{begin, tile, END};
@@ -13,6 +12,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::humanize;
 use pinfold_base::input::percent;
 use pinfold_ipfs::unixfs::hash::DAG_PB;
 use pinfold_ipfs::unixfs::node::PbLink;
@@ -89,7 +89,7 @@ fn row(links: &LinkBase, entry: &PbLink, is_folder: bool) -> String {
     let twice = percent::encode(escaped.as_bytes());
     let details = format!(
         "{} <a class=\"ipfs-hash\" translate=\"no\" href=\"{}/ipfs/{cid}?filename={twice}\">{}…{}</a>",
-        human::bytes(entry.size),
+        humanize::bytes(entry.size),
         links.gateway_host,
         &cid[..4],
         &cid[cid.len() - 4..],

@@ -16,7 +16,6 @@
 //! | `routes`, `middleware`, `query` | APIs whose routes are a table |
 //! | `prefix` | the path that a reverse proxy puts before ours |
 //! | `stream` | JSON, line by line |
-//! | `endpoint` | the client's side: connecting to such a server |
 //!
 //! It must never know anything about pins.
 
@@ -27,7 +26,6 @@ pub mod browsers;
 pub mod cors;
 mod deadline_io;
 pub mod encryption;
-pub mod endpoint;
 mod large_blocks;
 mod listen;
 mod local_user;

@@ -25,8 +25,9 @@ use crate::serving::tar::{GetterSource, TarExtensions, TarWriter};
 use crate::serving::{car, media, together, zip};
 use bstr::{BString, ByteSlice as _};
 use futures::stream::{self, BoxStream, StreamExt};
-use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::header::{self, HeaderValue};
 use hyper::StatusCode;
+use pinfold_base::endpoint::KIND;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::input::raw;
@@ -39,8 +40,6 @@ use std::sync::Arc;
 const MAX_PATH: usize = 4096;
 const BYTES: HeaderValue = HeaderValue::from_static(media::UNKNOWN);
 pub(super) const CAR: &str = "application/vnd.ipld.car";
-/// The header that says what the path points to.
-pub const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
 
 /// An entry of a folder, as `format=json` lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

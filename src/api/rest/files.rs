@@ -10,7 +10,7 @@
 //! | `preview` | a small picture |
 //! | `taken` | when a photo was taken |
 
-use super::content::{kind_name, labelled, with_entries, KIND};
+use super::content::{kind_name, labelled, with_entries};
 use super::sorting::{PageRequest, SortedPage};
 use super::{answer, switch, Rest, RestCall};
 use crate::http::memory;
@@ -25,6 +25,7 @@ use crate::serving::{entries, zip};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION};
 use pinfold_base::clock::Timestamp;
+use pinfold_base::endpoint::KIND;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{is_clutter, TreePath};
 use pinfold_base::input::raw;

@@ -2,9 +2,9 @@
 //! `pinfold-card`, through the socket that `$PINFOLD_MACHINE` names.
 
 use super::{as_json, Rest, RestCall};
-use crate::http::endpoint::{Address, Endpoint};
 use crate::http::{full, Response};
 use hyper::Method;
+use pinfold_base::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::percent;
 

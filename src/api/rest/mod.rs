@@ -44,8 +44,6 @@ mod versions;
 mod visitors;
 mod zones;
 
-pub use content::KIND;
-
 pub use content::ListedEntry;
 pub use machine::MAX_PACKAGE;
 pub(super) use routes::ROUTES;
@@ -59,17 +57,15 @@ use crate::http::middleware::{self, Call as RestCall, Middleware, RoutedApi, JSO
 use crate::http::routes::{Route, Routes};
 use crate::http::{empty, Request, Response, Service};
 use async_trait::async_trait;
-use hyper::header::{HeaderName, HeaderValue, CONNECTION, CONTENT_TYPE};
+use hyper::header::{HeaderValue, CONNECTION, CONTENT_TYPE};
 use hyper::StatusCode;
+use pinfold_base::endpoint::PEER_ID;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::boolean;
 use pinfold_base::types::ErrorBody;
 use pinfold_cluster::{Cluster, Overview};
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, Weak};
-
-/// Identifies the responding peer, on `GET /health` and wherever the page needs it.
-pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
 
 /// Largest body with a name and a password, bytes.
 const MAX_FORM: usize = 16 << 10;

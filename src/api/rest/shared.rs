@@ -11,7 +11,6 @@ use super::{Rest, RestCall};
 use crate::http::memory;
 use crate::http::middleware::failure;
 use crate::http::{full, streamed, Response};
-use crate::human;
 use crate::query::Query;
 use crate::serving::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
 use crate::serving::markup::escape;
@@ -22,6 +21,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::humanize;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{percent, raw};
@@ -221,7 +221,7 @@ fn row(here: &str, entry: &DirEntry) -> String {
                 &address,
                 entry.name.as_ref(),
                 false,
-                &(human::bytes(entry.size) + &time.unwrap_or_default()),
+                &(humanize::bytes(entry.size) + &time.unwrap_or_default()),
             )
         }
     }

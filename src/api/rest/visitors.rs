@@ -7,7 +7,6 @@ use crate::http::auth::{same, AuthError};
 use crate::http::memory;
 use crate::http::middleware::RoutedApi as _;
 use crate::http::Response;
-use crate::human;
 use crate::query::Query;
 use crate::serving::markup::escape;
 use crate::serving::page::{begin, is_wanted, END};
@@ -16,6 +15,7 @@ use futures::StreamExt as _;
 use hyper::header::{HeaderValue, LOCATION, REFERRER_POLICY, SET_COOKIE};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::humanize;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::percent;
 use pinfold_cluster::files::{DropBox, LinkAccess};
@@ -154,6 +154,6 @@ pub(super) fn upload_page(call: &RestCall, folder: &DropBox) -> Result<Response>
 "{}<main class=\"message\"><h1>{}</h1><p>There is room for {}. Nobody with this link can see what you send.</p>\
              <p><input type=\"file\" multiple aria-label=\"Files to send\"></p><div role=\"status\"></div></main>\
              <script src=\"{}/drop.js\" type=\"module\"></script>{END}",
-begin(&title), escape(&title), human::bytes(folder.left), call.prefix()?
+begin(&title), escape(&title), humanize::bytes(folder.left), call.prefix()?
 )))
 }

@@ -24,3 +24,18 @@ pub struct WorkerStatus {
     pub last_error: String,
     pub last_error_at: Option<Timestamp>,
 }
+
+/// How far a backup or restore has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobProgress {
+    pub phase: String,
+    pub done: u64,
+    /// 0 if it is not known.
+    pub total: u64,
+    pub in_bytes: bool,
+}
+
+impl JobProgress {
+    /// The phase in which a restore sends content to the cluster.
+    pub const RESTORING: &'static str = "restoring";
+}

@@ -2,13 +2,14 @@
 //! reading.
 
 use super::schedule::parse_board;
-use super::{BackupJobService, JobProgress, RestoreSummary, SharedProgress};
+use super::{BackupJobService, RestoreSummary, SharedProgress};
 use crate::rpc::Handlers;
 use crate::{AuditLog, Principal, PEER_TIMEOUT};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
 use pinfold_base::runtime::{boxed, Notify};
+use pinfold_base::types::JobProgress;
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::Viewer;
 use pinfold_state::Member;

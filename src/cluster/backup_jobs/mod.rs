@@ -24,8 +24,8 @@ mod worker;
 pub use browsing::{BackupPath, SavedListing};
 pub use jobs::{BackupJob, JobKind, RestoreOrder};
 pub use runner::{
-    BackupFolder, BackupPlace, BackupRunner, BackupTotals, FolderFacts, JobProgress, ListedBackup,
-    ListedChange, MarkedFolder, RestoreSummary, SharedProgress, TreeVisitor,
+    BackupFolder, BackupPlace, BackupRunner, BackupTotals, FolderFacts, ListedBackup, ListedChange,
+    MarkedFolder, RestoreSummary, SharedProgress, TreeVisitor,
 };
 pub use schedule::{ScheduleRequest, DEFAULT_FOLDER, MARKER_FILE};
 pub use status::BackupStatus;

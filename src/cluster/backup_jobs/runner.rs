@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::types::JobProgress;
 use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::Viewer;
@@ -61,20 +62,6 @@ pub trait BackupRunner: Send + Sync {
         reader: &Viewer,
         progress: SharedProgress,
     ) -> Result<RestoreSummary>;
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobProgress {
-    pub phase: String,
-    pub done: u64,
-    /// 0 if it is not known.
-    pub total: u64,
-    pub in_bytes: bool,
-}
-
-impl JobProgress {
-    /// The phase in which a restore sends content to the cluster.
-    pub const RESTORING: &'static str = "restoring";
 }
 
 #[derive(Default, Serialize, Deserialize)]

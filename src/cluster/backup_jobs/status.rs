@@ -1,12 +1,13 @@
 //! The status of scheduled backups. Everything but the progress is replicated, so any board can report it.
 
-use super::{timing, BackupJobService, JobKind, JobProgress};
+use super::{timing, BackupJobService, JobKind};
 use crate::{names, Problem, ProblemKind};
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
+use pinfold_base::types::JobProgress;
 use pinfold_state::backup_schedule::{
     BackupFindings, BackupSchedule, FailedBackup, FlaggedBackup, GoodBackup, ScheduleRecord,
 };

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_api::http::{empty, middleware, Request, Response};
+use pinfold_base::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;

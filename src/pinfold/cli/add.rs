@@ -3,23 +3,24 @@
 //! Results are printed while the upload continues. The exit code is 0 only if the server confirms success at
 //! the end: an error in the trailer counts even after many "added" lines.
 
-use super::client::Query;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
 use super::files::{shown, tell_renamed, tree_path};
-use super::output::Encoding;
 use super::pinning::PinWords;
 use super::preflight::Preflight;
-use super::progress::{Progress, Unit};
 use super::upload::{self, UploadRules, UploadSource, UploadWarnings};
 use super::wait::{self, WaitOptions};
-use super::{commands, merge, text};
+use super::{commands, merge};
 use hyper::Method;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::raw;
 use pinfold_base::input::value::duration;
+use pinfold_base::log::plain;
 use pinfold_base::types::{AddedOutput, PinJson, RenamedPath, Shortfall};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_client::Query;
 use pinfold_tracker::TrackerStatus;
 use serde_json::{json, Value};
 use std::ffi::OsStr;
@@ -85,7 +86,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     let AddedOutput { cid: last, path: merged, .. } = root;
     if args.quieter && ctl.out.encoding == Encoding::Text {
         if let Some(cid) = &last {
-            ctl.out.text(&format!("{}\n", text::plain(cid)))?;
+            ctl.out.text(&format!("{}\n", plain(cid)))?;
         }
     }
     ctl.out.flush()?;
@@ -208,8 +209,7 @@ fn warn_about_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option
 /// Prints a note to standard error.
 pub(super) fn print_note(text: &str) {
     // A failed write must not fail the upload.
-    let _ =
-        writeln!(std::io::stderr(), "{}", text.split('\n').map(text::plain).collect::<Vec<_>>().join("\n"));
+    let _ = writeln!(std::io::stderr(), "{}", text.split('\n').map(plain).collect::<Vec<_>>().join("\n"));
 }
 
 /// A note for content that was already pinned for longer than this upload requested.
@@ -221,7 +221,7 @@ fn stays_longer(pin: &PinJson, asked: &str) -> Option<String> {
         later if later > pin.timestamp.plus(wait) => format!("until {later}"),
         _ => return None,
     };
-    let cid = text::plain(&pin.cid);
+    let cid = plain(&pin.cid);
     Some(format!(
         "{cid} was already pinned and stays pinned {until}; to shorten that, run `pin add --expire-in {asked} {cid}`"
     ))
@@ -263,11 +263,11 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
         (Encoding::Json, None) => Ok(()),
         (Encoding::Text, _) if args.quieter => Ok(()),
         (Encoding::Text, _) => {
-            let cid = text::plain(item.cid.as_deref().unwrap_or_default());
+            let cid = plain(item.cid.as_deref().unwrap_or_default());
             if args.quiet {
                 ctl.out.text(&format!("{cid}\n"))
             } else {
-                ctl.out.text(&format!("added {cid} {}\n", text::plain(&item.name)))
+                ctl.out.text(&format!("added {cid} {}\n", plain(&item.name)))
             }
         }
     }

@@ -49,9 +49,9 @@ pub(super) use stream::{into_stream, TarTarget};
 
 use super::backup::cid_set::CidSet;
 use super::backup::damage::AffectedFile;
-use super::humanize;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Result};
+use pinfold_base::humanize;
 use serde::Serialize;
 use std::fmt;
 use std::fs;

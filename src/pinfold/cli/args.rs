@@ -1,9 +1,9 @@
 //! A parsed command line, and its conversion into typed values.
 
 use super::commands::Parsed;
-use super::failure::Failure;
 use super::globals::Globals;
 use super::table::{Command, CommandAction, Flag};
+use pinfold_client::failure::Failure;
 use std::fmt::Display;
 use std::str::FromStr;
 

@@ -1,12 +1,12 @@
 //! `ls --lost` and `ls --at-risk`.
 
-use super::client::Query;
 use super::commands;
 use super::ctl::Ctl;
-use super::failure::Outcome;
 use super::files::{shown, tree_path};
-use super::text::plain;
 use hyper::Method;
+use pinfold_base::log::plain;
+use pinfold_client::failure::Outcome;
+use pinfold_client::Query;
 use pinfold_cluster::FileAtRisk;
 
 /// Lists all such files, whatever `--limit` says: a shortened list of losses would mislead.

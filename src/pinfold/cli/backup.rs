@@ -41,19 +41,19 @@ mod verify;
 
 use super::archives::lock::FolderLock;
 use super::archives::{self, CopySummary, TarTarget};
-use super::client::Client;
 use super::commands::{self, Parsed};
-use super::failure::{Failure, Outcome};
-use super::output::{pretty, Encoding, Output};
 use super::service;
-use super::text::plain;
 use folder::{FolderBackup, LatestBackup, RotationReport};
 use hyper::Method;
 use manifest::{to_json, BackupPart, ContentCoverage, Manifest};
 use pinfold_base::advice::here;
 use pinfold_base::durable::{folder_of, make_folder};
 use pinfold_base::error::Kind;
+use pinfold_base::log::plain;
 use pinfold_base::lookup;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::{pretty, Encoding, Output};
+use pinfold_client::Client;
 use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::backup_jobs::MARKER_FILE;
 use pinfold_config::{PeerFolder, ProgramName};
@@ -116,7 +116,7 @@ fn drop_one(dir: &Path, name: &str, encoding: Encoding) -> Outcome {
 /// [`Failure::Found`] when no board can supply some of the content.
 pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encoding: Encoding) -> Outcome {
     let outcome = perform(client, config, args, encoding);
-    let named = args.folder.as_deref().filter(|_| super::job::reader().is_none()).map(Path::new);
+    let named = args.folder.as_deref().filter(|_| pinfold_client::job::reader().is_none()).map(Path::new);
     if named
         .is_some_and(|path| is_scheduled(BackupPart::number_of_list(path).map_or(path, |_| folder_of(path))))
     {

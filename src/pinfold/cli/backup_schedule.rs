@@ -1,16 +1,17 @@
 //! `backup-schedule`: the daily backup that a board makes by itself.
 
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::humanize::bytes;
-use super::progress::{Progress, Unit};
-use super::text::plain;
 use super::{commands, local_time};
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::humanize::bytes;
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
-use pinfold_cluster::backup_jobs::{BackupJob, BackupStatus, JobKind, JobProgress, ScheduleRequest};
+use pinfold_base::types::JobProgress;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_cluster::backup_jobs::{BackupJob, BackupStatus, JobKind, ScheduleRequest};
 use serde_json::{json, Value};
 use std::io::Write as _;
 use std::time::Duration;

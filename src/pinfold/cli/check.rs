@@ -1,11 +1,11 @@
 //! `pinfold state check`: runs the check and prints its report.
 
 use super::commands::StateCheck;
-use super::failure::{Failure, Outcome};
-use super::output::{self, Encoding};
 use crate::check::{self, CheckOptions, CheckReport};
 use pinfold_base::error::Error;
 use pinfold_base::text::counted;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::{self, Encoding};
 use pinfold_config::PeerFolder;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;

@@ -12,10 +12,10 @@
 //! (docs/design/decisions/0026-commands.md). [`super::table`] arranges the commands into a tree.
 
 use super::args::ParsedArgs;
-use super::failure::Failure;
 use super::manual::values::Values;
 use super::manual::{PAGES, SHELLS};
 use super::table::{command, Command, CommandSide, Flag, Programs, ANY};
+use pinfold_client::failure::Failure;
 
 macro_rules! commands {
     ($(

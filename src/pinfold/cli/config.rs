@@ -4,13 +4,13 @@
 //! mistakes go to standard error, as the daemon logs them. Secrets are never printed.
 
 use super::commands::ConfigSet;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use crate::daemon::{check_files, check_start};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error};
 use pinfold_base::input::text;
 use pinfold_base::lookup;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
 use pinfold_config::edit::{self, Assignments, ConfigEdit};
 use pinfold_config::{
     self as config, Config, Env, KeyChange, KeyInfo, PeerFolder, PlannedUpgrade, MAX_FILE_BYTES,

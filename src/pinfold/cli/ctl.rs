@@ -3,10 +3,7 @@
 //! Arguments are validated before any request (exit code 1). Responses are printed as they arrive, and
 //! streamed listings are never held in memory.
 
-use super::client::{Client, Query};
 use super::commands::{self, Parsed};
-use super::failure::{Failure, Outcome};
-use super::output::{Encoding, Output};
 use super::pinning::{parse_cid, pin_path, PinWords};
 use super::wait::{self, WaitOptions};
 use super::{
@@ -18,9 +15,13 @@ use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::{content, percent};
+use pinfold_base::log::plain;
 use pinfold_base::types::{
     Alert, Bandwidth, ConnectGraph, GlobalPinInfo, IdResponse, Metric, PinJson, UnpinOutcome, VersionInfo,
 };
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::{Encoding, Output};
+use pinfold_client::{Client, Query};
 use pinfold_tracker::{StatusFilter, TrackerStatus};
 use serde::de::DeserializeOwned;
 use serde::Deserialize as _;
@@ -55,8 +56,9 @@ impl Ctl<'_> {
         match command {
             Parsed::Overview(_) => overview::run(self),
             Parsed::Id(_) => self.one::<IdResponse>(&Method::GET, "/id", text::id),
-            Parsed::PeerVersion(_) => self
-                .one::<VersionInfo>(&Method::GET, "/version", |v| format!("{}\n", text::plain(&v.version))),
+            Parsed::PeerVersion(_) => {
+                self.one::<VersionInfo>(&Method::GET, "/version", |v| format!("{}\n", plain(&v.version)))
+            }
             Parsed::PeersLs(_) => self.each::<IdResponse>(&Method::GET, "/peers", text::id),
             Parsed::PeersAdd(args) => peers_add(&args.what.unwrap_or_default()),
             Parsed::PeersRm(args) => self.peers_rm(&args.what.unwrap_or_default(), args.stolen),
@@ -389,7 +391,7 @@ impl Ctl<'_> {
 
     fn metrics(&mut self, name: Option<&str>) -> Outcome {
         match name {
-            None => self.list::<String>("/monitor/metrics", |name| format!("{}\n", text::plain(name))),
+            None => self.list::<String>("/monitor/metrics", |name| format!("{}\n", plain(name))),
             Some(name) => {
                 let now = Timestamp::now().unix_nanos();
                 let path = format!("/monitor/metrics/{}", percent::encode(name.as_bytes()));
@@ -401,7 +403,7 @@ impl Ctl<'_> {
     fn graph(&mut self, args: &commands::HealthGraph) -> Outcome {
         let (graph, value) = self.client.ask::<ConnectGraph>(&Method::GET, "/health/graph")?;
         let text = match self.out.encoding {
-            Encoding::Json => super::output::pretty(&value),
+            Encoding::Json => pinfold_client::output::pretty(&value),
             Encoding::Text => dot::graph(&graph, args.all_ipfs_peers),
         };
         match &args.file {

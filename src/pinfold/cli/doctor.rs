@@ -1,11 +1,12 @@
 //! `pinfold doctor`: runs the examination and prints it.
 
-use super::client::{own_folder, saved_login::SavedLogin, Client};
-use super::failure::{Failure, Outcome};
 use super::globals::Globals;
-use super::output::{self, Encoding};
-use super::program_name::ProgramName;
 use crate::doctor;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::{self, Encoding};
+use pinfold_client::program_name::ProgramName;
+use pinfold_client::saved_login::SavedLogin;
+use pinfold_client::{own_folder, Client};
 use pinfold_config::{Env, PeerFolder};
 use std::io::{IsTerminal as _, Write};
 
@@ -19,7 +20,7 @@ pub(super) fn run(folder: &PeerFolder, globals: &Globals, all: bool, encoding: E
         Some(login) => doctor::laptop::examine(
             folder,
             &login.url,
-            &Client::new(ProgramName::Pinfold, globals, &Env::process())?,
+            &Client::new(ProgramName::Pinfold, &globals.client_options(), &Env::process())?,
         ),
         None => doctor::examine(folder, &Env::process()),
     };

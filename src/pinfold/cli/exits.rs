@@ -1,7 +1,7 @@
 //! The exit codes, what they mean, and after which of them a service manager may start the peer again.
 //!
 //! The codes themselves come from [`pinfold_base::Kind::exit_code`] and
-//! [`super::failure::Failure::exit_code`]; tests check this table against both, and the units of `systemd/`
+//! [`pinfold_client::failure::Failure::exit_code`]; tests check this table against both, and the units of `systemd/`
 //! against this table.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,10 +56,10 @@ pub const EXITS: &[Exit] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::failure::Failure;
-    use crate::cli::program_name::ProgramName;
     use pinfold_base::error::{Error, Kind};
     use pinfold_base::types::ErrorBody;
+    use pinfold_client::failure::Failure;
+    use pinfold_client::program_name::ProgramName;
 
     /// Every kind: a new one must be put in here for this to compile.
     fn kinds() -> Vec<Kind> {

@@ -1,16 +1,17 @@
 //! `mkdir`, `mv`, `cp`, `rm`, and the settings of folders: `copies`, `quota`, `keep`, `access`.
 
-use super::client::Query;
+use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
-use super::text::plain;
-use super::{commands, humanize};
 use hyper::Method;
+use pinfold_base::humanize;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{raw, value};
+use pinfold_base::log::plain;
 use pinfold_base::types::{AccessLevel, FileInfo, FileStat};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::Query;
 use serde::Deserialize;
 use serde_json::{json, Value};
 use std::io::Write as _;

@@ -1,11 +1,12 @@
 //! `ipfs gc`. The answer may name millions of blocks, so it is printed while it is parsed.
 
-use super::client::{stream::BodyReader, Query};
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::{Encoding, Output};
-use super::text::plain;
 use hyper::Method;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::{Encoding, Output};
+use pinfold_client::stream::BodyReader;
+use pinfold_client::Query;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::Deserialize;
 use std::io::BufReader;

@@ -14,18 +14,20 @@ mod resume;
 mod staging;
 mod unpack;
 
-use super::client::stream::{BodyReader, StreamedResponse};
-use super::client::{Client, Query};
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
 use super::preflight::shown;
-use super::progress::{Progress, Unit};
-use super::{commands, files, humanize, text};
+use super::{commands, files};
 use bstr::BString;
 use hyper::Method;
+use pinfold_base::humanize;
 use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::input::raw;
+use pinfold_base::log::plain;
 use pinfold_base::lookup;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_client::stream::{BodyReader, StreamedResponse};
+use pinfold_client::{Client, Query};
 use staging::{is_folder, merge, overwrite, remove, StagingFolder};
 use std::ffi::OsStr;
 use std::fs;
@@ -137,7 +139,7 @@ pub fn get(ctl: &mut Ctl<'_>, args: &commands::Get) -> Outcome {
     let mut unsaved = Vec::new();
     for UnsavedEntry { path, reason } in &what.unsaved {
         let path = under(&target, path);
-        writeln!(io::stderr(), "pinfold: {} was not saved: {}", shown(&path), text::plain(reason))?;
+        writeln!(io::stderr(), "pinfold: {} was not saved: {}", shown(&path), plain(reason))?;
         unsaved.push(serde_json::json!({ "path": path.to_string_lossy(), "error": reason }));
     }
     let missing =

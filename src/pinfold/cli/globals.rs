@@ -1,8 +1,9 @@
 //! Global flags, accepted before or after the command. Each is declared once for all programs that have it.
 
 use super::args::Flags;
-use super::failure::Failure;
 use super::table::{CommandSide, Flag, GlobalFlag, Programs};
+use pinfold_client::failure::Failure;
+use pinfold_client::ClientOptions;
 
 /// Declares each field of [`Globals`], with the programs and commands that accept its flag.
 macro_rules! globals {
@@ -69,4 +70,14 @@ globals! {
     debug: bool = [
         Programs::ALL, CommandSide::Both, Flag::switch("debug", &["d"], "log everything (very verbose)");
     ]
+}
+
+impl Globals {
+    pub fn client_options(&self) -> ClientOptions {
+        let Globals {
+            config, host, https, no_check_certificate, timeout, basic_auth, force_http, debug, ..
+        } = self.clone();
+        let timeout = timeout.filter(|seconds| *seconds > 0).map(std::time::Duration::from_secs);
+        ClientOptions { config, host, https, no_check_certificate, timeout, basic_auth, force_http, debug }
+    }
 }

@@ -1,10 +1,10 @@
 //! The CIDs of local files.
 
-use super::progress::Counter;
 use async_trait::async_trait;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_client::progress::Counter;
 use pinfold_ipfs::unixfs::{Attributes, BlockSink, FileImporter, ImportOptions};
 use pinfold_ipfs::Block;
 use std::fs::File;

@@ -5,8 +5,8 @@
 
 mod topics;
 
-use super::program_name::ProgramName;
 use super::table::{self, Command, CommandSide, Flag};
+use pinfold_client::program_name::ProgramName;
 use std::fmt::Write;
 
 /// The longest line of any help text.

@@ -4,23 +4,23 @@
 //! constant. The peer validates the lines. Rejected lines are printed with their numbers and cause exit code
 //! 1; the others are still pinned.
 
-use super::client::stream::{UploadBody, UPLOAD_PIECES};
-use super::client::Query;
 use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use super::pinning::PinWords;
-use super::progress::{Counter, Progress, Unit};
 use super::service_import;
-use super::text::{pin as pin_text, plain};
-use bytes::Bytes;
+use super::text::pin as pin_text;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::form::body_from;
+use pinfold_client::output::Encoding;
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_client::Query;
 use pinfold_cluster::{ImportSummary, PlannedPin};
 use pinfold_state::tree::transfer::end_of_pins;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _, Write as _};
 
-/// Bytes in one piece of the body.
+/// Bytes that are read at once.
 const PIECE: usize = 64 << 10;
 /// Standard input, as a file name.
 const STDIN: &str = "-";
@@ -90,7 +90,7 @@ fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_o
 
 fn send_tree(ctl: &Ctl<'_>, path: &str, mut file: File, name: &str) -> Outcome<serde_json::Value> {
     file.rewind().map_err(|e| Failure::file(format!("reading {name}"), &e))?;
-    let upload = read(Box::new(file), name, Progress::none().counter())?;
+    let upload = body_from(Box::new(file), name, Progress::none().counter())?;
     let answer = ctl.client.upload(path, upload)?.read_whole(PIECE as u64)?;
     serde_json::from_slice(&answer)
         .map_err(|e| Failure::Transport(format!("unexpected answer to POST /tree: {e}")))
@@ -123,7 +123,8 @@ pub(super) struct ListUpload<'a> {
 pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_run: bool) -> Outcome {
     let (path, doing) = if dry_run { ("/pins/dry-run", "reading") } else { ("/pins", "importing") };
     let progress = Progress::start(doing, Unit::Bytes, list.total);
-    let mut answer = ctl.client.upload(&query.on(path), read(list.source, list.name, progress.counter())?)?;
+    let mut answer =
+        ctl.client.upload(&query.on(path), body_from(list.source, list.name, progress.counter())?)?;
     let mut refused = None;
     while let Some(line) = answer.next_line()? {
         let odd = |e| Failure::Transport(format!("unexpected answer to POST {path}: {e}"));
@@ -146,35 +147,6 @@ pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_r
         Some(_) => Err(Failure::Found),
         None => Err(Failure::Transport(format!("the answer to POST {path} ended without a result"))),
     }
-}
-
-/// Starts a thread that reads `source` into the returned upload body.
-pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<UploadBody> {
-    let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
-    let name = name.to_owned();
-    let work = move || loop {
-        let mut piece = vec![0; PIECE];
-        let next = match source.read(&mut piece) {
-            Ok(0) => return,
-            Ok(read) => {
-                counter.add(read as u64);
-                piece.truncate(read);
-                Ok(Bytes::from(piece))
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => Err(io::Error::other(format!("{name}: {error}"))),
-        };
-        let over = next.is_err();
-        // A closed channel means that the request has already ended.
-        if sender.send_blocking(next).is_err() || over {
-            return;
-        }
-    };
-    std::thread::Builder::new()
-        .name("import".into())
-        .spawn(work)
-        .map_err(|e| Failure::argument("importing", format!("no thread: {e}")))?;
-    Ok(UploadBody { content_type: "application/x-ndjson".to_owned(), pieces })
 }
 
 pub(super) fn text(done: &ImportSummary) -> String {

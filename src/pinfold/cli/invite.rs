@@ -1,12 +1,12 @@
 //! `pinfold invite`: creates, lists and revokes invitations.
 
 use super::commands;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
-use super::text::plain;
 use super::users::author;
 use crate::daemon::{self, InviteOptions};
+use pinfold_base::log::plain;
 use pinfold_base::types::InvitationInfo;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
 use pinfold_config::PeerFolder;
 use serde_json::json;
 use std::io::Write;

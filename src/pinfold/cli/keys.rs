@@ -2,13 +2,13 @@
 
 use super::commands::KeyExport;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
-use super::text::plain;
 use data_encoding::BASE64;
 use hyper::Method;
 use pinfold_base::durable::write_new_private;
 use pinfold_base::input::percent;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
 use serde::Deserialize;
 use serde_json::json;
 use std::path::Path;

@@ -1,14 +1,14 @@
 //! `leftovers`: content that only a rejoined board knew.
 
-use super::client::Query;
 use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::humanize::bytes;
 use super::pinning::parse_cid;
-use super::text::plain;
 use hyper::Method;
 use pinfold_base::advice::here;
+use pinfold_base::humanize::bytes;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::Query;
 use pinfold_cluster::{BoardLeftovers, Leftover};
 
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Leftovers) -> Outcome {

@@ -3,21 +3,23 @@
 //!
 //! This module only prompts and dispatches. The work is done by `pinfold_config` and `daemon`.
 
+use super::audience;
 use super::commands::{self, Parsed};
-use super::failure::{Failure, Outcome};
 use super::globals::Globals;
-use super::output::Encoding;
 use super::port80;
-use super::program_name::ProgramName;
 use super::public;
 use super::questions::{ask, must_agree, token, yes};
-use super::{doctor, job, manual, migrate, open, secrets, selftest, service, state};
+use super::{doctor, manual, migrate, open, secrets, selftest, service, state};
 use crate::daemon::{self, DaemonOptions, FreshOptions, JoinOptions, RunMode};
 use hyper::Method;
 use libp2p::Multiaddr;
-use pinfold_api::own::OwnApi;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::percent;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::job;
+use pinfold_client::output::Encoding;
+use pinfold_client::own::OwnApi;
+use pinfold_client::program_name::ProgramName;
 use pinfold_cluster::accounts::alert_settings::AlertSettings;
 use pinfold_cluster::notices;
 use pinfold_config::init::{self, InitOptions, PortChoice};
@@ -52,7 +54,7 @@ pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encodi
         config::ProgramName::IpfsCluster
     };
     let folder = PeerFolder::find(globals.config.as_ref().map(Path::new), home)?;
-    program_name.reader(folder.path()).listens();
+    audience::reader(program_name, folder.path()).listens();
     if let Some(done) = service::on_behalf(&folder, &command, encoding) {
         return done;
     }

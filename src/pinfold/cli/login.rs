@@ -1,22 +1,22 @@
 //! `login` and `logout`. The password is sent only after the certificate is accepted, and is not stored.
 
-use super::client::saved_login::SavedLogin;
-use super::client::{basic, hosts, own_folder, Client, CONNECT_TIMEOUT};
 use super::commands::Login;
-use super::failure::{Failure, Outcome};
 use super::globals::Globals;
-use super::output::Encoding;
-use super::text::plain;
 use super::{questions, secrets};
 use hyper::Method;
-use pinfold_api::http::endpoint::{Address, Endpoint};
+use pinfold_base::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::login::LOGIN_TOKEN_PREFIX;
 use pinfold_base::input::percent;
+use pinfold_base::log::plain;
 use pinfold_base::lookup;
 use pinfold_base::password::MAX_PASSWORD;
 use pinfold_base::tls::{self, ServerTrust};
 use pinfold_base::{random, runtime};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::saved_login::SavedLogin;
+use pinfold_client::{basic, hosts, own_folder, Client, CONNECT_TIMEOUT};
 use serde_json::json;
 use std::io::{stderr, Write as _};
 
@@ -42,7 +42,7 @@ pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outc
         None => questions::ask("User: ")?.unwrap_or_default(),
     };
     let authorization = basic(&format!("{user}:{}", secrets::line("Password", MAX_PASSWORD)?));
-    let client = Client::at(endpoint.clone(), trust.clone(), Some(authorization), globals);
+    let client = Client::at(endpoint.clone(), trust.clone(), Some(authorization), &globals.client_options());
     let name = token_name()?;
     let created = client.call_with(&Method::POST, "/tokens", &json!({ "name": name }))?.unwrap_or_default();
     let token = created["token"]
@@ -73,7 +73,8 @@ pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outc
 fn end_login(login: &SavedLogin, trust: ServerTrust, globals: &Globals) -> bool {
     let Ok(endpoint) = login.endpoint() else { return false };
     let globals = Globals { timeout: globals.timeout.or(Some(LOGOUT_SECONDS)), ..globals.clone() };
-    let client = Client::at(endpoint, trust, Some(format!("Bearer {}", login.token)), &globals);
+    let client =
+        Client::at(endpoint, trust, Some(format!("Bearer {}", login.token)), &globals.client_options());
     match client.call(&Method::DELETE, "/session") {
         Err(Failure::Api(error)) => error.code == 401,
         answer => answer.is_ok(),
@@ -127,7 +128,7 @@ fn accept_certificate(
     if expected.is_none() && certificate(&ServerTrust::System).is_ok() {
         return Ok(ServerTrust::System);
     }
-    let authority = match Client::at(endpoint.clone(), ServerTrust::Any, None, globals)
+    let authority = match Client::at(endpoint.clone(), ServerTrust::Any, None, &globals.client_options())
         .open(&Method::GET, "/pinfold-ca.crt")
     {
         Err(Failure::Api(_)) => None,

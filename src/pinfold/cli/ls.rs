@@ -1,13 +1,15 @@
 //! `ls FOLDER`: a table on a terminal, and lines for scripts in a pipe.
 
-use super::client::Query;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
 use super::get::named_path;
-use super::output::Encoding;
-use super::{commands, files, humanize, local_time, text};
+use super::{commands, files, local_time};
 use hyper::Method;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::humanize;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::Query;
 use serde::Deserialize;
 
 /// Largest listing of a folder: about two million entries.
@@ -38,14 +40,14 @@ impl Entry {
         let name = files::shown(&self.name);
         match &self.target {
             _ if self.is_folder() => format!("{name}/"),
-            Some(target) => format!("{name} -> {}", text::plain(target)),
+            Some(target) => format!("{name} -> {}", plain(target)),
             None => name,
         }
     }
 
     /// `<cid> <size> <name>`
     fn line(&self) -> String {
-        let cid = text::plain(if self.cid.is_empty() { "-" } else { &self.cid });
+        let cid = plain(if self.cid.is_empty() { "-" } else { &self.cid });
         let size = if self.is_folder() { "-".into() } else { self.size.to_string() };
         format!("{cid} {size} {}\n", self.label())
     }

@@ -3,12 +3,12 @@
 //! A user leaves the file only after the cluster has them, so an interrupted run locks nobody out and can be
 //! repeated.
 
-use super::failure::Outcome;
 use super::open::{peer, reload, rewrite};
-use super::output::Encoding;
 use pinfold_base::advice::here;
 use pinfold_base::error::Error;
 use pinfold_base::input::login::quoted;
+use pinfold_client::failure::Outcome;
+use pinfold_client::output::Encoding;
 use pinfold_config::{users, Config, Env, PeerFolder};
 use serde_json::json;
 use std::io::{stderr, Write as _};

@@ -15,21 +15,15 @@
 //! ipfs-cluster-ctl); change text or exit codes that scripts rely on.
 
 pub mod args;
-pub mod client;
 pub mod commands;
 pub mod ctl;
 pub mod exits;
-pub mod failure;
 mod gc;
 pub mod globals;
 pub mod help;
-pub mod humanize;
 pub mod manual;
 pub mod normalise;
-pub mod output;
 pub(crate) mod overview;
-pub mod program_name;
-pub mod progress;
 pub mod table;
 pub mod text;
 pub mod wait;
@@ -38,6 +32,7 @@ mod zones;
 mod add;
 mod archives;
 mod at_risk;
+mod audience;
 pub(crate) mod backup;
 pub(crate) mod backup_listing;
 mod backup_schedule;
@@ -46,7 +41,6 @@ mod config;
 mod doctor;
 mod dot;
 mod files;
-mod form;
 #[cfg(any(test, feature = "testing"))]
 #[path = "../../../tests/fuzz/targets/arguments.rs"]
 pub(crate) mod fuzz;
@@ -54,7 +48,6 @@ pub(crate) mod get;
 mod hashing;
 mod import;
 mod invite;
-pub(crate) mod job;
 mod keys;
 mod leftovers;
 mod local;
@@ -86,18 +79,20 @@ mod upload;
 mod users;
 mod versions;
 
-use crate::compat::older_boards;
+use crate::compat;
 use args::ParsedArgs;
 use commands::Parsed;
-use failure::{Failure, Outcome};
 use globals::Globals;
 use normalise::{CliRequest, UsageError};
-use output::{Encoding, Output};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::raw;
+use pinfold_base::log::plain;
 use pinfold_base::lookup::hint;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::{Encoding, Output};
+use pinfold_client::program_name::ProgramName;
+use pinfold_client::Client;
 use pinfold_config::{self as configuration, Env, PeerFolder};
-use program_name::ProgramName;
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -219,8 +214,8 @@ impl Invocation {
     }
 
     fn ask(self, encoding: Encoding) -> Outcome {
-        job::end_with_parent()?;
-        self.program_name.client_reader(&self.globals).listens();
+        pinfold_client::job::end_with_parent()?;
+        audience::client_reader(self.program_name, &self.globals).listens();
         match &self.command {
             Parsed::Login(args) => return login::login(args, &self.globals, encoding),
             Parsed::Logout(_) => return login::logout(&self.globals, encoding),
@@ -229,7 +224,7 @@ impl Invocation {
         if let Some(done) = backup::on_behalf(self.globals.config.as_deref(), &self.command, encoding) {
             return done;
         }
-        let client = client::Client::new(self.program_name, &self.globals, &Env::process())?;
+        let client = Client::new(self.program_name, &self.globals.client_options(), &Env::process())?;
         let own = self.program_name == ProgramName::Pinfold;
         let run = |command| {
             if let Parsed::Backup(args) = &command {
@@ -239,7 +234,7 @@ impl Invocation {
             ctl::Ctl { client: &client, out: &mut out, own }.run(command)
         };
         match own {
-            true => older_boards::run(&client, self.command, run),
+            true => compat::commands::run(&client, self.command, run),
             false => run(self.command),
         }
     }
@@ -257,7 +252,7 @@ fn with_long_listing(
     long[at] = "--long".into();
     let Ok(CliRequest::Run(given)) = normalise::normalise(program_name, &long, env) else { return None };
     let is_address =
-        |word: &String| !word.starts_with('-') && client::hosts::parse_hosts(word, false).is_ok();
+        |word: &String| !word.starts_with('-') && pinfold_client::hosts::parse_hosts(word, false).is_ok();
     let is_long = matches!(given.read(), Ok((_, Parsed::Ls(args))) if args.long);
     (is_long && !words.get(at + 1).is_some_and(is_address)).then_some(long)
 }
@@ -301,9 +296,9 @@ fn pinfold_equivalent(
         return None;
     };
     let reader = match program_name {
-        ProgramName::Service => program_name.reader(folder_of(&run)?.path()),
+        ProgramName::Service => audience::reader(program_name, folder_of(&run)?.path()),
         ProgramName::Ctl if run.command().side == CommandSide::Client => {
-            program_name.client_reader(&Globals::read(&run.globals).ok()?)
+            audience::client_reader(program_name, &Globals::read(&run.globals).ok()?)
         }
         _ => return None,
     };
@@ -331,16 +326,13 @@ fn report_usage_error(program_name: ProgramName, what: UsageError, pinfold_equiv
         (ProgramName::Pinfold, _, nearest) => {
             let advice = nearest
                 .map_or("see `pinfold --help`".into(), |meant| format!("did you mean `pinfold {meant}`?"));
-            let _ = writeln!(
-                std::io::stderr(),
-                "pinfold: there is no command \"{}\"; {advice}",
-                text::plain(&word)
-            );
+            let _ =
+                writeln!(std::io::stderr(), "pinfold: there is no command \"{}\"; {advice}", plain(&word));
             return EXIT_NO_TOPIC;
         }
         _ => String::new(),
     };
-    let text = format!("No help topic for '{}'\n{text}", text::plain(&word));
+    let text = format!("No help topic for '{}'\n{text}", plain(&word));
     let _ = std::io::stderr().write_all(text.as_bytes());
     EXIT_NO_TOPIC
 }

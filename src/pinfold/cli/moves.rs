@@ -4,15 +4,15 @@
 //! In text, a line appears when the numbers have changed, so that a log of the output reads well; in JSON
 //! every line that the peer sends.
 
-use super::client::{Client, Query};
 use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
-use super::text::plain;
 use hyper::Method;
 use pinfold_base::advice::answered;
 use pinfold_base::input::percent;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::{Client, Query};
 use pinfold_cluster::MoveProgress;
 use std::io::Write as _;
 

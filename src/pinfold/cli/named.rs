@@ -3,19 +3,20 @@
 //! A CID or an IPFS path needs no lookup. Anything else is resolved by the peer: a single match is used, and
 //! several are listed in an error. Under ipfs-cluster's program names, nothing is resolved.
 
-use super::client::Query;
+use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
-use super::text::plain;
-use super::{commands, humanize};
 use hyper::Method;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::humanize;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::{percent, raw};
+use pinfold_base::log::plain;
 use pinfold_base::types::{ConsensusHealth, NameMatch, NamedContent, NamedPage};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::Query;
 use std::borrow::Cow;
 use std::io::Write;
 

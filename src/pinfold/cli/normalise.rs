@@ -9,10 +9,10 @@
 //! error that suggests the nearest known one.
 
 use super::args::{Flags, ParsedArgs};
-use super::program_name::ProgramName;
 use super::table::{self, Command, CommandAction, CommandSide, Flag};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::nearest::nearest;
+use pinfold_client::program_name::ProgramName;
 
 /// Commands, and what other programs call them.
 const SYNONYMS: [(&str, &[&str]); 12] = [

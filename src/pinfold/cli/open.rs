@@ -1,19 +1,19 @@
 //! `open` and `close`: letting other boards and people reach this one, and shutting people out again.
 
 use super::commands::Open;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use super::port80;
 use super::questions::{ask, is_attended, yes};
 use super::secrets::new_password;
-use crate::compat::older_boards;
 use crate::daemon;
 use hyper::Method;
-use pinfold_api::own::OwnApi;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::types::{CertificateFingerprints, OpenListener, UserInfo};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::older_boards;
+use pinfold_client::output::Encoding;
+use pinfold_client::own::OwnApi;
 use pinfold_config::address::is_tcp;
 use pinfold_config::{edit, reach, AdmissionRule, Config, Env, PeerFolder, LISTENERS};
 use qrcodegen::{QrCode, QrCodeEcc};

@@ -4,14 +4,14 @@
 //! problem.
 
 use super::ctl::Ctl;
-use super::failure::Outcome;
-use super::humanize::bytes;
-use super::output::Encoding;
-use super::text::plain;
 use hyper::Method;
 use pinfold_base::advice::{answer, own};
+use pinfold_base::humanize::bytes;
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
 use pinfold_base::types::MemberHealth;
+use pinfold_client::failure::Outcome;
+use pinfold_client::output::Encoding;
 use pinfold_cluster::{
     roughly, BoardJob, BoardVitals, ContentHealth, MemberStore, Overview, Problem, ScrubStatus,
 };

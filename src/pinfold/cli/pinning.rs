@@ -1,13 +1,13 @@
 //! Parses content references and pin options from the command line into requests.
 
-use super::client::Query;
 use super::commands;
-use super::failure::{Failure, Outcome};
 use cid::Cid;
 use pinfold_base::clock::format_duration;
 use pinfold_base::input::content::{self, ContentPath};
 use pinfold_base::input::raw;
 use pinfold_base::input::value::duration;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::Query;
 
 /// A CID from the command line.
 pub fn parse_cid(word: &str) -> Outcome<Cid> {

@@ -1,10 +1,10 @@
 //! Port 80, so that typing the cluster's name leads to the page. A peer that may bind the port does so
 //! itself. The packaged service may not, and gets it from a socket unit.
 
-use super::failure::Outcome;
 use pinfold_base::advice::here;
 use pinfold_base::error::Context as _;
 use pinfold_base::runtime;
+use pinfold_client::failure::Outcome;
 use pinfold_config::reach::{PAGE_PORT, REDIRECT_PORT};
 use std::io::{stderr, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

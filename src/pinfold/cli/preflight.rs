@@ -5,10 +5,10 @@
 //! loops, and anything that a peer would refuse. `--skip-unreadable` adds the rest anyway. Only the skipped
 //! paths are kept, so memory does not grow with the upload.
 
-use super::failure::{Failure, Outcome};
-use super::text::plain;
 use super::upload::{UploadRules, UploadSource};
 use pinfold_base::input::upload::MAX_PATH;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
 use pinfold_cluster::{MAX_ENTRIES, MAX_FOLDERS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

@@ -1,20 +1,20 @@
 //! `public` and `private`: the board's switch for the public network, and the marks on content.
 
 use super::commands::Public;
-use super::failure::{Failure, Outcome};
 use super::files::{address, shown, tree_path};
-use super::humanize::bytes;
 use super::open::peer;
-use super::output::Encoding;
 use super::questions::{ask, is_attended};
-use super::text::plain;
-use crate::compat::older_boards;
 use hyper::Method;
-use pinfold_api::own::OwnApi;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind};
+use pinfold_base::humanize::bytes;
 use pinfold_base::input::content;
+use pinfold_base::log::plain;
 use pinfold_base::types::{ConsensusHealth, FileStat, PublicScope, PublicStatus};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::older_boards;
+use pinfold_client::output::Encoding;
+use pinfold_client::own::OwnApi;
 use pinfold_config::{self as config, PeerFolder};
 use serde_json::json;
 use std::io::{stderr, Write as _};

@@ -1,9 +1,9 @@
 //! Interactive prompts: a line, a yes or no, a token.
 
-use super::failure::Outcome;
 use super::secrets;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::text;
+use pinfold_client::failure::Outcome;
 use pinfold_config::InviteToken;
 use std::io::{BufRead, IsTerminal, Read, Write};
 

@@ -1,11 +1,11 @@
 //! `pinfold state recover`: shows what a survivor has, explains, asks, and says what to do next.
 
 use super::commands::StateRecover;
-use super::failure::{Failure, Outcome};
-use super::output::{self, Encoding};
 use crate::daemon::{self, RecoveryOutcome, RecoveryPlan, SurvivorReport};
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::Error;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::{self, Encoding};
 use pinfold_config::PeerFolder;
 use pinfold_state::RaftRole;
 use serde_json::{json, Value};

@@ -1,16 +1,17 @@
 //! `removed` and `rewind`: undoing removals and changes.
 
-use super::client::Query;
+use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
 use super::files::{shown, tell_left_behind, tree_path};
-use super::{commands, humanize};
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::humanize;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::{date, duration, ParsedDate};
 use pinfold_base::types::{RemovedFile, RemovedPage, RewindReport, RewindStep, UnpinOutcome};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::Query;
 use serde_json::Value;
 use std::io::Write as _;
 

@@ -33,22 +33,24 @@ use super::backup::reading::{self, BackupVisitor, SavedBackup};
 use super::backup::retention::{most_complete, BackupOwner};
 use super::backup::source::BackupBlocks;
 use super::backup::{tell_left_out, STANDARD_STREAM};
-use super::client::{Client, MAX_ANSWER};
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
-use super::progress::{Progress, Unit};
-use super::text::plain;
 use super::{commands, import};
-use crate::compat::{self, older_boards};
+use crate::compat;
 use accounts::AccountPolicy;
 use cid::Cid;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::path::TreePath;
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
+use pinfold_base::types::JobProgress;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::form::body_from;
+use pinfold_client::older_boards;
+use pinfold_client::output::Encoding;
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_client::{Client, MAX_ANSWER};
 use pinfold_cluster::backup::LeftOut;
-use pinfold_cluster::backup_jobs::JobProgress;
 use pinfold_cluster::files::{MergeChange, TreeReport, TreeRules};
 use pinfold_cluster::{ImportSummary, RefusedLine};
 use pinfold_state::PinMode;
@@ -398,7 +400,7 @@ pub(crate) fn post<T: DeserializeOwned>(
 pub(crate) fn post_file<T: DeserializeOwned>(client: &Client, path: &str, file: &File) -> Outcome<T> {
     let mut file = file.try_clone().context("reading the backup")?;
     file.rewind().context("reading the backup")?;
-    let upload = import::read(Box::new(file), "the backup", Progress::none().counter())?;
+    let upload = body_from(Box::new(file), "the backup", Progress::none().counter())?;
     serde_json::from_slice(&client.upload(path, upload)?.read_whole(MAX_ANSWER)?)
         .map_err(|e| Failure::Transport(format!("unexpected answer to POST {path}: {e}")))
 }

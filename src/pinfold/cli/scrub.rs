@@ -2,11 +2,11 @@
 
 use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::progress::{Progress, Unit};
-use super::text::plain;
 use hyper::Method;
 use pinfold_base::advice::own;
+use pinfold_base::log::plain;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::progress::{Progress, Unit};
 use pinfold_cluster::{BoardScrub, ScrubStatus};
 use serde_json::Value;
 use std::time::{Duration, Instant};

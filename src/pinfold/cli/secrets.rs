@@ -3,11 +3,11 @@
 //! They come from standard input, because a command line is visible to other users and saved in the shell's
 //! history. On a terminal, echo is turned off.
 
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use pinfold_base::error::Error;
 use pinfold_base::input::{login, text};
 use pinfold_base::password::{PasswordHash, MAX_PASSWORD};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
 use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 use std::io::{BufRead, IsTerminal, Read, Write};
 

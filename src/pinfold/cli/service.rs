@@ -12,12 +12,12 @@
 //! What this module must never do: change anything in such a folder as root; leave the service stopped.
 
 use super::commands::{self, Parsed};
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use super::{port80, questions, state};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::lookup::hint;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
 use pinfold_config::{reach, Config, Env, PeerFolder, SERVICE_FOLDER};
 use std::ffi::OsStr;
 use std::fs::File;

@@ -1,21 +1,21 @@
 //! `pin import --from`: pins what a pinning service has, and waits until the cluster has fetched it.
 
-use super::client::{Client, Query};
 use super::commands::PinImport;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
 use super::import::{send, ListUpload};
-use super::output::Encoding;
-use super::progress::{Progress, Unit};
 use super::secrets;
-use super::text::plain;
 use super::wait::{self, WaitOptions};
 use cid::Cid;
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error};
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
 use pinfold_base::types::{GlobalPinInfo, PinJson, PublicScope, PublicStatus};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_client::{Client, Query};
 use pinfold_cluster::pinning_service::{self, line, RemoteService, ServiceLimits, MAX_TOKEN};
 use pinfold_tracker::TrackerStatus;
 use serde_json::json;

@@ -1,18 +1,19 @@
 //! `share`: links that give anyone access to a file or folder, until they expire or are revoked.
 
-use super::client::{Client, Query};
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use super::secrets::new_password;
-use super::text::plain;
 use super::users::author;
-use super::{commands, humanize, local_time};
+use super::{commands, local_time};
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::humanize;
 use pinfold_base::input::value::{self, ParsedDate};
+use pinfold_base::log::plain;
 use pinfold_base::types::LinkInfo;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
+use pinfold_client::{Client, Query};
 use serde_json::{json, Value};
 use std::io::Write;
 

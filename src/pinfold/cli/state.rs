@@ -2,15 +2,15 @@
 //! its data.
 
 use super::commands;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use super::private_output;
 use super::questions::{must_agree, yes};
-use super::text::plain;
 use crate::daemon::{self, ImportOutcome, ImportOverrides, UpgradeClearance, UpgradeOutcome};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::duration;
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
 use pinfold_config::PeerFolder;
 use pinfold_state::Pin;
 use serde_json::json;

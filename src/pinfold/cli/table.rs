@@ -11,10 +11,10 @@
 
 use super::args::ParsedArgs;
 use super::commands::*;
-use super::failure::Failure;
 use super::globals::GLOBALS;
 use super::manual::values::Values;
-use super::program_name::ProgramName;
+use pinfold_client::failure::Failure;
+use pinfold_client::program_name::ProgramName;
 
 /// Which programs show a command or flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,9 +3,9 @@
 //! Scripts parse this output, so it must not change by a single character. Control characters in text from
 //! other peers (names, errors) are escaped, so that a pin's name cannot manipulate the terminal.
 
-use super::humanize;
 use pinfold_base::clock::Timestamp;
-pub(crate) use pinfold_base::log::plain;
+use pinfold_base::humanize;
+use pinfold_base::log::plain;
 use pinfold_base::types::{
     Alert, Bandwidth, GlobalPinInfo, IdResponse, Metric, PinInfo, PinJson, WorkerState, WorkerStatus,
 };

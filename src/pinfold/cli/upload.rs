@@ -4,14 +4,14 @@
 //! is constant. `preflight.rs` has already checked the paths. One that has become unreadable since then fails
 //! the upload, or is skipped with a warning, depending on the rules.
 
-use super::client;
-use super::failure::{Failure, Outcome};
-use super::form::MultipartWriter;
 use super::preflight::{self, OpenedPath, Preflight};
-use super::progress::Counter;
 use parking_lot::Mutex;
 use pinfold_base::input::raw;
 use pinfold_base::web;
+use pinfold_client as client;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::form::MultipartWriter;
+use pinfold_client::progress::Counter;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;

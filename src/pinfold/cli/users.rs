@@ -1,22 +1,22 @@
 //! `user …`, `token …` and `audit`: who may use the page and the APIs, and what they have done.
 
-use super::client::Query;
 use super::commands::{Audit, TokenAdd, UserAdd, UserPassword, UserRm};
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
 use super::files::{shown, tree_path};
-use super::humanize;
-use super::output::Encoding;
 use super::questions::{ask, is_attended};
 use super::secrets::new_password;
-use super::text::plain;
-use crate::compat::older_boards;
 use hyper::Method;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::clock::Timestamp;
+use pinfold_base::humanize;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{login, percent};
+use pinfold_base::log::plain;
 use pinfold_base::types::{AccessLevel, AuditRecord, FolderAccess, Role, TokenInfo, UserInfo};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::older_boards;
+use pinfold_client::output::Encoding;
+use pinfold_client::Query;
 use serde_json::{json, Value};
 use std::io::Write as _;
 use std::path::Path;

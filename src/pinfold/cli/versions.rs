@@ -1,14 +1,14 @@
 //! `versions`: lists, restores and deletes the versions of a name.
 
-use super::client::Query;
 use super::commands;
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::humanize;
-use super::text::plain;
 use hyper::Method;
+use pinfold_base::humanize;
 use pinfold_base::input::{percent, raw};
+use pinfold_base::log::plain;
 use pinfold_base::types::ContentVersion;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::Query;
 
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Versions) -> Outcome {
     let parts: Vec<String> = args.name.split('/').map(|part| percent::encode(&raw::bytes(part))).collect();

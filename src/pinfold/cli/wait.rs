@@ -4,16 +4,16 @@
 //! the wait with its error; peers without an allocation do not count. An unreachable board is reported once
 //! and then ignored, except by `ipfs-cluster-ctl`, which fails.
 
-use super::client::Client;
-use super::failure::{Failure, Outcome};
 use super::files::{address, shown};
-use super::progress::{Progress, Unit};
-use super::text;
 use hyper::Method;
 use pinfold_base::clock::format_duration;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
+use pinfold_base::log::plain;
 use pinfold_base::types::{FileStat, GlobalPinInfo, PinJson};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_client::Client;
 use pinfold_tracker::TrackerStatus;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ fn ask(client: &Client, pin: &PinJson) -> Outcome<(GlobalPinInfo, Value)> {
 
 /// What a status says about the search on the public network.
 pub fn search(status: &Value) -> Option<String> {
-    Some(text::plain(status["progress"].as_str()?).into_owned())
+    Some(plain(status["progress"].as_str()?).into_owned())
 }
 
 /// Polls until `target` is reached or [`BRIEF_WAIT`] has passed, and returns the status.
@@ -94,9 +94,9 @@ pub fn until(
         for (peer, on) in answer.0.peer_map.iter().filter(|(_, on)| on.status == TrackerStatus::ClusterError)
         {
             if reported.insert(peer.clone()) {
-                let name = text::plain(if on.peername.is_empty() { peer } else { &on.peername });
+                let name = plain(if on.peername.is_empty() { peer } else { &on.peername });
                 progress.print(|| {
-                    eprintln!("not waiting for {name}, which does not answer: {}", text::plain(&on.error))
+                    eprintln!("not waiting for {name}, which does not answer: {}", plain(&on.error))
                 });
             }
         }
@@ -166,14 +166,14 @@ fn reached(
             | TrackerStatus::ClusterError
             | TrackerStatus::PinError
             | TrackerStatus::UnpinError => {
-                let name = text::plain(if on.peername.is_empty() { peer } else { &on.peername });
+                let name = plain(if on.peername.is_empty() { peer } else { &on.peername });
                 return Err(Failure::argument(
                     "waiting for pin status",
                     format!(
                         "error has occurred while attempting to reach status: {target} ({name}: {}{}{})",
                         on.status,
                         if on.error.is_empty() { "" } else { ": " },
-                        text::plain(&on.error)
+                        plain(&on.error)
                     ),
                 ));
             }

@@ -1,13 +1,14 @@
 //! `peers zone`, `peers vote` and `peers limit`.
 
 use super::ctl::Ctl;
-use super::failure::{Failure, Outcome};
-use super::text::plain;
-use super::{commands, humanize, local_time};
+use super::{commands, local_time};
 use hyper::Method;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::humanize;
 use pinfold_base::input::value::unambiguous_size;
+use pinfold_base::log::plain;
 use pinfold_base::types::ZoneLimit;
+use pinfold_client::failure::{Failure, Outcome};
 use serde_json::{json, Value};
 use std::io::Write as _;
 

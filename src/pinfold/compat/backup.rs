@@ -1,12 +1,12 @@
 //! Backups of boards before 0.12, and into folders written before 0.21.
 
-use super::older_boards;
-use crate::cli::client::stream::StreamedResponse;
-use crate::cli::client::Client;
-use crate::cli::failure::Outcome;
 use hyper::Method;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::types::VersionInfo;
+use pinfold_client::failure::Outcome;
+use pinfold_client::older_boards;
+use pinfold_client::stream::StreamedResponse;
+use pinfold_client::Client;
 use pinfold_cluster::backup::{BackupHeader, LeftOut, SavedSharing, SnapshotInfo, FORMAT_WITHOUT_LIMITS};
 
 /// Where releases before 0.21 listed the archives that they trusted.

@@ -1,9 +1,9 @@
 //! Restores onto boards before 0.14, and from backups without a file tree.
 
-use crate::cli::client::Client;
-use crate::cli::failure::{Failure, Outcome};
 use crate::cli::restore::{post, post_file};
 use pinfold_base::error::Result;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::Client;
 use pinfold_cluster::files::{TreeReport, TreeRules};
 use std::fs::File;
 use std::io::{self, Write as _};

@@ -8,12 +8,12 @@
 use super::enter::{JoinAttempts, JOIN_LIMIT};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper::Method;
-use pinfold_api::own;
 use pinfold_base::advice::command;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
 use pinfold_base::types::{self, ConsensusHealth, IdResponse};
+use pinfold_client::own;
 use pinfold_cluster::{GuestReply, GuestRequest};
 use pinfold_config::{
     reach, Config, Env, Identity, InviteToken, JoinCredential, PeerFolder, Secret, MAX_INVITE_PEERS,

@@ -17,9 +17,10 @@ use super::{
 use crate::compat::upgrade::{self, UpgradeOutcome};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
-use pinfold_api::{human, Listeners};
+use pinfold_api::Listeners;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::humanize as human;
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
 use pinfold_base::types::PublicScope;

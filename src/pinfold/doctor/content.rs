@@ -1,10 +1,10 @@
 //! Checks that every pin has its copies, and that there is space for more.
 
 use super::Finding;
-use pinfold_api::own::OwnApi;
 use pinfold_base::advice::command;
 use pinfold_base::text::counted;
 use pinfold_base::types::ConnectGraph;
+use pinfold_client::own::OwnApi;
 use pinfold_cluster::{BoardScrub, ContentHealth, MemberStore, PinTally, UnfetchedPins};
 use pinfold_config::{Config, IpfsSection, Network, PeerFolder};
 use std::time::Duration;

@@ -1,13 +1,13 @@
 //! The running daemon: whether there is one, and what it says of its cluster.
 
 use super::{content, logins, quoted, Finding};
-use pinfold_api::own::OwnApi;
 use pinfold_base::advice::{command, elsewhere, own, service_log, service_stop};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::FileLock;
 use pinfold_base::error::Kind;
 use pinfold_base::log::plain;
 use pinfold_base::text::counted;
+use pinfold_client::own::OwnApi;
 use pinfold_config::{Config, PeerFolder};
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
 //! A machine that has no peer, but a login: whether the cluster lets it in, and what needs attention there.
 
 use super::{machine, DoctorReport, Finding};
-use crate::cli::client::Client;
-use crate::cli::failure::Failure;
-use crate::cli::output::Encoding;
-use crate::cli::text::plain;
 use hyper::{Method, StatusCode};
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
+use pinfold_client::failure::Failure;
+use pinfold_client::output::Encoding;
+use pinfold_client::Client;
 use pinfold_cluster::{Overview, Problem, ProblemKind};
 use pinfold_config::PeerFolder;
 

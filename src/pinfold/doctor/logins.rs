@@ -2,11 +2,11 @@
 
 use super::Finding;
 use hyper::Method;
-use pinfold_api::own::OwnApi;
 use pinfold_base::advice::{elsewhere, own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::log::plain;
 use pinfold_base::types::{CertificateFingerprints, ConsensusHealth, Role, TokenInfo, UserInfo};
+use pinfold_client::own::OwnApi;
 use pinfold_config::{Config, LoginRule};
 use std::path::Path;
 

@@ -2,9 +2,9 @@
 
 use super::Finding;
 use hyper::Method;
-use pinfold_api::own::OwnApi;
 use pinfold_base::advice::own;
 use pinfold_base::types::{PublicScope, PublicStatus};
+use pinfold_client::own::OwnApi;
 use pinfold_config::{Config, IpfsSection};
 use pinfold_ipfs::public::Probe;
 

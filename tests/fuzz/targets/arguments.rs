@@ -1,10 +1,10 @@
 //! Fuzzes the command-line parser under all three program names.
 
-use super::failure::Failure;
 use super::help::help;
 use super::normalise::{normalise, CliRequest};
-use super::program_name::ProgramName;
 use super::table::{self, Command};
+use pinfold_client::failure::Failure;
+use pinfold_client::program_name::ProgramName;
 use testkit::fuzz::Input;
 
 /// All command and flag names, so that an input can pick one with a byte. The fuzzer would hardly ever spell

@@ -1,9 +1,9 @@
 //! Fuzzes bearer tokens, which must authenticate their user, and invitation tokens, which must be intact.
 
-use super::token::{check, issue, issuer, TokenPayload};
 use super::{credentials::pair, same};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use pinfold_base::password::Password;
+use pinfold_base::token::{check, issue, issuer, TokenPayload};
 use pinfold_config::{InviteToken, JoinCredential};
 use ring::hmac;
 use sha2::{Digest, Sha256};

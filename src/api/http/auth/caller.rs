@@ -3,7 +3,6 @@
 //! Uploads, downloads and event streams outlast the first check. Their bodies keep checking through a
 //! [`LoginLease`].
 
-use super::token::{self, RevocationStamp, Session, TokenPayload};
 use super::{Account, LoginState};
 use crate::http::{LoggedUser, Response, ResponseBody};
 use bytes::Bytes;
@@ -16,6 +15,7 @@ use pinfold_base::input::login::fold;
 use pinfold_base::password::Password;
 use pinfold_base::random;
 use pinfold_base::runtime::Timer;
+use pinfold_base::token::{self, RevocationStamp, Session, TokenPayload};
 use pinfold_base::types::Role;
 use pinfold_cluster::Principal;
 use pinfold_net::Key;

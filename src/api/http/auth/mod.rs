@@ -15,7 +15,6 @@ pub mod fuzz;
 mod ipfs_cluster;
 pub mod read_only;
 mod throttle;
-pub mod token;
 
 use super::{LoggedUser, RemoteAddress, Response};
 use caller::LoginProof;
@@ -30,6 +29,7 @@ use pinfold_base::input::login::{composed, fold};
 use pinfold_base::password::{Password, PasswordHash};
 use pinfold_base::random;
 use pinfold_base::runtime::{self, boxed};
+use pinfold_base::token;
 use pinfold_cluster::accounts::{fingerprint, tokens, Accounts};
 use pinfold_net::{HostKeys, Key};
 use pinfold_state::roster;

@@ -6,12 +6,12 @@ use super::path;
 use super::reply::Reply;
 use super::upload::Files;
 use super::Node;
-use crate::human;
 use crate::serving::walk::{BlockWalk, VisitedSet};
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::humanize;
 use pinfold_ipfs::ipld;
 use pinfold_ipfs::unixfs::node::MAX_BLOCK;
 use pinfold_ipfs::unixfs::BlockGetter;
@@ -252,10 +252,10 @@ fn to_text(summary: &StatSummary) -> String {
     out.push_str(&format!(
         "\nSummary\nTotal Size: {} ({})\nUnique Blocks: {}\nShared Size: {} ({})\nRatio: {:.6}\n\n\n",
         summary.total,
-        human::bytes(summary.total),
+        humanize::bytes(summary.total),
         summary.unique,
         summary.shared,
-        human::bytes(summary.shared),
+        humanize::bytes(summary.shared),
         summary.ratio.unwrap_or(1.0),
     ));
     out

@@ -5,12 +5,12 @@ use super::call::{base_of, NodeCall};
 use super::reply::Reply;
 use super::table::{Opt, COMMANDS, GLOBAL};
 use super::{Node, KUBO_VERSION, REPO_VERSION};
-use crate::human;
 use cid::Cid;
 use data_encoding::BASE64;
 use futures::{stream, StreamExt};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::humanize;
 use pinfold_base::input::content::LIBP2P_KEY;
 use serde::Serialize;
 use serde_json::{json, Value};
@@ -285,7 +285,7 @@ pub(super) async fn repo_stat(node: &Node, call: &NodeCall) -> Result<Reply> {
         "Version": version,
     });
     Reply::either(call.text, &answer, || {
-        let size = |n: u64| if call.flag("human", false) { human::bytes(n) } else { n.to_string() };
+        let size = |n: u64| if call.flag("human", false) { humanize::bytes(n) } else { n.to_string() };
         let sizes = format!("RepoSize:   {}\nStorageMax: {}\n", size(stat.repo_size), size(stat.storage_max));
         if only {
             return sizes;

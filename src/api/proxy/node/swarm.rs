@@ -3,12 +3,12 @@
 use super::call::NodeCall;
 use super::reply::Reply;
 use super::Node;
-use crate::human;
 use crate::query::parse_peer_id;
 use futures::stream;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::humanize;
 use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
 use pinfold_ipfs::embedded::local::Traffic;
@@ -249,10 +249,10 @@ pub(super) fn bandwidth(node: &Node, call: &NodeCall) -> Result<Reply> {
     Ok(Reply::lines(call.text, lines, |line: &Bandwidth| {
         format!(
             "Bandwidth\nTotalIn: {}\nTotalOut: {}\nRateIn: {}/s\nRateOut: {}/s\n",
-            human::bytes(line.total_in),
-            human::bytes(line.total_out),
-            human::bytes(line.rate_in as u64),
-            human::bytes(line.rate_out as u64),
+            humanize::bytes(line.total_in),
+            humanize::bytes(line.total_out),
+            humanize::bytes(line.rate_in as u64),
+            humanize::bytes(line.rate_out as u64),
         )
     }))
 }
@@ -269,7 +269,7 @@ pub(super) fn bitswap_stat(node: &Node, call: &NodeCall) -> Result<Reply> {
         "MessagesReceived": stats.messages_received, "BlocksSent": stats.blocks_sent, "DataSent": stats.bytes_sent,
     });
     Reply::either(call.text, &answer, || {
-        let size = |n: u64| if call.flag("human", false) { human::bytes(n) } else { n.to_string() };
+        let size = |n: u64| if call.flag("human", false) { humanize::bytes(n) } else { n.to_string() };
         let wanted: String =
             wants.iter().filter_map(|w| w["/"].as_str()).map(|cid| format!("\t\t{cid}\n")).collect();
         format!(

@@ -2,14 +2,14 @@
 
 use super::fetch::{BlockSource, Blocks};
 use crate::cli::backup::source::BackupBlocks;
-use crate::cli::client::stream::StreamedResponse;
-use crate::cli::client::Client;
-use crate::cli::failure::{Failure, Outcome};
-use crate::cli::progress::{Counter, Progress};
 use bytes::{Buf as _, Bytes};
 use cid::Cid;
 use hyper::Method;
 use pinfold_base::types::ErrorBody;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::progress::{Counter, Progress};
+use pinfold_client::stream::StreamedResponse;
+use pinfold_client::Client;
 use pinfold_cluster::PinPast;
 use pinfold_ipfs::car::SalvageReader;
 use pinfold_state::PinMode;

@@ -7,11 +7,11 @@
 use super::store::{links, ArchiveStore, BlockId, BlockSet};
 use super::survey::PinRoot;
 use crate::cli::backup::space::DiskReserve;
-use crate::cli::failure::{Failure, Outcome};
-use crate::cli::progress::Counter;
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::Result;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::progress::Counter;
 use pinfold_cluster::backup::MAX_BLOCKS;
 use pinfold_cluster::PinPast;
 use pinfold_ipfs::car::{key, stored_links};

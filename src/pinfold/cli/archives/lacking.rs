@@ -4,9 +4,9 @@
 use super::{BlockSource, CopySummary};
 use crate::cli::backup::cid_set::CidSet;
 use crate::cli::backup::list::ListedContent;
-use crate::cli::failure::Outcome;
-use crate::cli::progress::Progress;
-use crate::cli::text::plain;
+use pinfold_base::log::plain;
+use pinfold_client::failure::Outcome;
+use pinfold_client::progress::Progress;
 use pinfold_cluster::backup::MAX_BLOCKS;
 use pinfold_cluster::PinPast;
 use std::io::{self, Write as _};

@@ -4,9 +4,9 @@
 
 use super::store::{ArchiveId, ArchiveStore, BlockId, MAX_ARCHIVE};
 use crate::cli::backup::space::free_space;
-use crate::cli::humanize;
-use crate::cli::progress::{Counter, Progress, Unit};
 use pinfold_base::error::Result;
+use pinfold_base::humanize;
+use pinfold_client::progress::{Counter, Progress, Unit};
 use std::io::{self, Write as _};
 
 /// An archive is always rewritten once this percentage of it is no longer needed.

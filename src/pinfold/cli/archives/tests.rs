@@ -10,7 +10,7 @@ use crate::cli::backup::list::pins;
 use crate::cli::backup::manifest::{sha256, BackupPart};
 use crate::cli::backup::retention::Keep;
 use crate::cli::backup::snapshot::FetchedSnapshot;
-use crate::cli::failure::{Failure, Outcome};
+use pinfold_client::failure::{Failure, Outcome};
 use pinfold_cluster::PinPast;
 use pinfold_ipfs::car::{self, SalvageReader};
 use pinfold_ipfs::ipld::{self, Value};

@@ -2,9 +2,9 @@
 
 use super::list::{key, ListedContent};
 use super::records::{records, LocatedRecord};
-use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::error::Result;
+use pinfold_base::log::plain;
 use pinfold_cluster::files::SavedContent;
 use pinfold_ipfs::car::CompletenessCheck;
 use pinfold_state::tree::Entry;

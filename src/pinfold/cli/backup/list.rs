@@ -1,9 +1,9 @@
 //! The pin list of a backup: read in order, or looked up by CID with 16 bytes of memory for each pin.
 
-use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::log::plain;
 use pinfold_state::PinMode;
 use serde::de::IgnoredAny;
 use serde::Deserialize;

@@ -4,12 +4,12 @@
 use super::cid_set::CidSet;
 use super::manifest::{sha256, to_json, BackupPart, ContentCoverage, Manifest};
 use super::space::DiskReserve;
-use crate::cli::client::stream::StreamedResponse;
-use crate::cli::client::Client;
-use crate::cli::failure::{Failure, Outcome};
 use crate::compat;
 use hyper::Method;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::stream::StreamedResponse;
+use pinfold_client::Client;
 use pinfold_cluster::backup::{check_format, BackupHeader, ExtraLine, SavedSecrets};
 use serde::Deserialize;
 use std::collections::BTreeMap;

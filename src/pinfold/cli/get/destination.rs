@@ -1,11 +1,11 @@
 //! Where a download goes.
 
 use super::staging::StagingFolder;
-use crate::cli::client::Client;
-use crate::cli::failure::Failure;
 use hyper::{Method, StatusCode};
 use pinfold_base::input::{percent, raw};
 use pinfold_base::lookup::hint;
+use pinfold_client::failure::Failure;
+use pinfold_client::Client;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};

@@ -4,14 +4,14 @@
 use super::staging::{is_folder, merge, overwrite, remove, StagingFolder};
 use super::unpack::{under, OmittedFile, UnpackSummary, UnsavedEntry};
 use super::Download;
-use crate::cli::client::stream::BodyReader;
-use crate::cli::failure::Failure;
 use crate::cli::hashing::cid_of;
 use crate::cli::preflight::shown;
-use crate::cli::progress::Progress;
 use hyper::StatusCode;
 use pinfold_base::input::percent;
 use pinfold_base::lookup;
+use pinfold_client::failure::Failure;
+use pinfold_client::progress::Progress;
+use pinfold_client::stream::BodyReader;
 use pinfold_ipfs::unixfs::ImportSettings;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Read as _};

@@ -1,6 +1,6 @@
 //! The staging folder beside a download's destination, and the final move into place.
 
-use crate::cli::text;
+use pinfold_base::log::plain;
 use rustix::fs::{flock, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
@@ -37,10 +37,7 @@ impl StagingFolder {
             made => made.map(|()| true)?,
         };
         let taken = |why: &str| {
-            io::Error::other(format!(
-                "{} {why}, or use -o for another name",
-                text::plain(&path.to_string_lossy())
-            ))
+            io::Error::other(format!("{} {why}, or use -o for another name", plain(&path.to_string_lossy())))
         };
         let lock =
             rustix::fs::open(&path, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
@@ -89,7 +86,7 @@ pub(super) fn merge(
         if !is_folder(&new)? {
             return Err(io::Error::other(format!(
                 "{} is a folder here but a file in the cluster; move the folder away, or use -o for another name",
-                text::plain(&local.display().to_string())
+                plain(&local.display().to_string())
             )));
         }
         shared.push((new, local));

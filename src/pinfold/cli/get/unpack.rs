@@ -4,8 +4,8 @@
 //! An entry of a folder that the peer cannot read, or the file system cannot hold, is recorded and left out.
 
 use super::attributes::{FileAttributes, PaxRecords};
-use crate::cli::text;
 use cid::Cid;
+use pinfold_base::log::plain;
 use pinfold_base::lookup::hint;
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -245,7 +245,7 @@ fn inside(name: &[u8]) -> io::Result<(Vec<u8>, PathBuf)> {
 
 fn bad(name: &[u8], why: &str) -> io::Error {
     let name = String::from_utf8_lossy(name);
-    io::Error::other(format!("refused the name \"{}\" sent by the peer: {why}", text::plain(&name)))
+    io::Error::other(format!("refused the name \"{}\" sent by the peer: {why}", plain(&name)))
 }
 
 #[cfg(test)]

@@ -168,8 +168,8 @@ pub(super) fn examples(command: &str) -> impl Iterator<Item = String> + '_ {
 mod tests {
     use super::*;
     use crate::cli::normalise::normalise;
-    use crate::cli::program_name::ProgramName::Pinfold;
     use crate::cli::table::COMMANDS;
+    use pinfold_client::program_name::ProgramName::Pinfold;
 
     #[test]
     fn every_command_has_one_group_and_examples_that_parse() {

@@ -3,7 +3,7 @@
 
 use super::values::{of_flag, Values};
 use super::{commands, entries, identifier, names, CommandEntry};
-use crate::cli::program_name::ProgramName;
+use pinfold_client::program_name::ProgramName;
 use std::fmt::Write;
 
 pub(super) fn script(program_name: ProgramName) -> String {

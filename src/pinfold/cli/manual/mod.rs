@@ -18,10 +18,10 @@ mod tables;
 pub(super) mod values;
 mod zsh;
 
-use super::failure::{Failure, Outcome};
-use super::program_name::ProgramName;
 use super::table::{self, Command, CommandSide};
 use pinfold_base::error::Error;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::program_name::ProgramName;
 use std::io::{IsTerminal, Write};
 
 pub const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];

@@ -5,9 +5,9 @@ use super::tables::{examples, FILES, INSTALLED, VARIABLES};
 use super::{entries, CommandEntry, VisibleFlag};
 use crate::cli::exits::EXITS;
 use crate::cli::help;
-use crate::cli::program_name::ProgramName;
 use crate::cli::table::{Command, Flag};
 use pinfold_base::RELEASE;
+use pinfold_client::program_name::ProgramName;
 use pinfold_config as config;
 
 pub(super) fn program(program_name: ProgramName) -> String {

@@ -1,6 +1,6 @@
 //! What the manual says beyond the tables of commands, keys and exit codes: files, variables, examples.
 
-use crate::cli::program_name::ProgramName;
+use pinfold_client::program_name::ProgramName;
 
 /// Files and folders below the peer's folder (or with a place of their own), and what they are.
 pub(super) const FILES: &[(&str, &str)] = &[

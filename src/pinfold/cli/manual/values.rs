@@ -85,7 +85,7 @@ pub(super) fn of_flag(flag: &Flag) -> Values {
 mod tests {
     use super::super::entries;
     use super::*;
-    use crate::cli::program_name::ProgramName;
+    use pinfold_client::program_name::ProgramName;
     use pinfold_tracker::{StatusFilter, TrackerStatus};
 
     const PROGRAM_NAMES: [ProgramName; 3] = [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl];

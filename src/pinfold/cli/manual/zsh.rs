@@ -3,7 +3,7 @@
 
 use super::actions::{action, by_flag};
 use super::{entries, identifier, CommandEntry};
-use crate::cli::program_name::ProgramName;
+use pinfold_client::program_name::ProgramName;
 use std::fmt::Write;
 
 pub(super) fn script(program_name: ProgramName) -> String {

@@ -1,11 +1,11 @@
 //! The lines and folder blocks that an upload of everything would have made.
 
 use super::scan::{LocalContent, LocalEntry};
-use crate::cli::failure::{Failure, Outcome};
 use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::AddedOutput;
+use pinfold_client::failure::{Failure, Outcome};
 use pinfold_ipfs::unixfs::{build_directory, Attributes, BlockSink, Entries, ImportOptions, ImportedDag};
 use pinfold_ipfs::{car, Block};
 use std::collections::HashMap;

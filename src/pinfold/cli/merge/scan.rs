@@ -1,9 +1,7 @@
 //! Compares local folders with their manifests.
 
-use crate::cli::failure::{Failure, Outcome};
 use crate::cli::hashing::{cid_of, NullSink};
 use crate::cli::preflight::{OpenedPath, Preflight};
-use crate::cli::progress::Counter;
 use crate::cli::upload::{UploadRules, UploadSource};
 use bstr::BString;
 use pinfold_base::clock::Timestamp;
@@ -13,6 +11,8 @@ use pinfold_base::input::raw;
 use pinfold_base::lookup::hint;
 use pinfold_base::runtime;
 use pinfold_base::types::RenamedPath;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::progress::Counter;
 use pinfold_cluster::files::ManifestEntry;
 use pinfold_ipfs::unixfs::{build_symlink, ImportOptions};
 use std::collections::{HashMap, HashSet};

@@ -2,13 +2,13 @@
 
 use super::{post_file, RestoreReport};
 use crate::cli::backup::reading::SavedBackup;
-use crate::cli::client::Client;
 use crate::cli::commands;
-use crate::cli::failure::{Failure, Outcome};
-use crate::compat::older_boards;
 use hyper::Method;
 use pinfold_base::error::Error;
 use pinfold_base::text::counted;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::older_boards;
+use pinfold_client::Client;
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};
 use pinfold_cluster::files::TreeReport;
 use pinfold_state::tree::EntryId;

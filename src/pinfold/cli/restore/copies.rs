@@ -2,13 +2,13 @@
 
 use super::RestoreReport;
 use crate::cli::backup::list::key;
-use crate::cli::client::Client;
-use crate::cli::failure::{Failure, Outcome};
-use crate::cli::text::plain;
 use hyper::Method;
 use pinfold_base::advice::here;
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
 use pinfold_base::types::GlobalPinInfo;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::Client;
 use pinfold_tracker::TrackerStatus;
 use std::collections::HashSet;
 use std::io::{self, Write as _};

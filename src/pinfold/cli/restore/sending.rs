@@ -2,15 +2,15 @@
 
 use crate::cli::backup::list::key;
 use crate::cli::backup::pack::SMALL;
-use crate::cli::client::{Client, Query};
-use crate::cli::failure::{Failure, Outcome};
-use crate::cli::form::MultipartWriter;
 use crate::cli::pinning::PinWords;
-use crate::cli::progress::Progress;
-use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Kind};
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::form::MultipartWriter;
+use pinfold_client::progress::Progress;
+use pinfold_client::{Client, Query};
 use pinfold_cluster::backup::{FailedPin, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read, Write as _};

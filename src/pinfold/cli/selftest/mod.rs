@@ -15,13 +15,13 @@ mod report;
 mod steps;
 
 use super::commands;
-use super::failure::{Failure, Outcome};
-use super::output::Encoding;
 use crate::daemon::signals::StopSignals;
 use peers::{Peers, Processes};
-use pinfold_api::human::bytes;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::humanize::bytes;
 use pinfold_base::runtime;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::output::Encoding;
 use pinfold_ipfs::removable::mounts;
 use report::Report;
 use std::path::Path;

@@ -1,15 +1,15 @@
 //! The three peers of the self-test: this executable, started with folders of their own.
 
-use crate::cli::client::Client;
-use crate::cli::failure::Failure;
 use crate::cli::globals::Globals;
-use crate::cli::job;
-use crate::cli::output::Encoding;
-use crate::cli::program_name::ProgramName;
 use crate::doctor::machine::field;
 use hyper::Method;
 use parking_lot::Mutex;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_client::failure::Failure;
+use pinfold_client::job;
+use pinfold_client::output::Encoding;
+use pinfold_client::program_name::ProgramName;
+use pinfold_client::Client;
 use pinfold_config::init::{self, InitOptions};
 use pinfold_config::{random_ports, Config, Credentials, Env, PeerFolder, Secret};
 use rustix::process::{kill_process, Pid, Signal};
@@ -247,7 +247,7 @@ impl Peers {
     pub fn client(&self, peer: usize) -> Result<Client> {
         let config = Some(self.folder_of(peer).path().to_string_lossy().into_owned());
         let globals = Globals { config, timeout: Some(TIMEOUT.as_secs()), ..Globals::default() };
-        Client::new(ProgramName::Pinfold, &globals, &Env::empty()).map_err(into_error)
+        Client::new(ProgramName::Pinfold, &globals.client_options(), &Env::empty()).map_err(into_error)
     }
 
     pub fn ask<T: DeserializeOwned>(&self, peer: usize, method: &Method, path: &str) -> Result<T> {

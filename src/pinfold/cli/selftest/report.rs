@@ -2,11 +2,11 @@
 
 use super::machine::Machine;
 use super::steps::Measurements;
-use crate::cli::failure::Outcome;
-use crate::cli::output::Encoding;
-use crate::cli::text::plain;
-use pinfold_api::human::bytes;
+use pinfold_base::humanize::bytes;
+use pinfold_base::log::plain;
 use pinfold_base::text::counted;
+use pinfold_client::failure::Outcome;
+use pinfold_client::output::Encoding;
 use serde_json::{json, Value};
 use std::time::Instant;
 

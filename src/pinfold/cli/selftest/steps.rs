@@ -1,14 +1,14 @@
 //! What the self-test does to its cluster, in order. Each step returns a sentence for the report.
 
 use super::peers::{into_error, name, PeakMemory, Peers, COUNT};
-use crate::cli::form::MultipartWriter;
-use crate::cli::progress::Progress;
 use cid::{Cid, Hash};
 use hyper::Method;
-use pinfold_api::human::bytes;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::humanize::bytes;
 use pinfold_base::lookup::hint;
 use pinfold_base::types::{ConsensusHealth, GlobalPinInfo, TrackerStatus};
+use pinfold_client::form::MultipartWriter;
+use pinfold_client::progress::Progress;
 use pinfold_cluster::{BoardScrub, BoardVitals};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

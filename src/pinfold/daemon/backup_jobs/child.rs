@@ -1,9 +1,9 @@
 //! Runs a pinfold command as a job in a child process. The child's side is `cli/job.rs`.
 
 use super::folder::OpenFolder;
-use crate::cli::job::{PROGRESS, READER};
 use crate::daemon::restart::own_program;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_client::job::{PROGRESS, READER};
 use pinfold_cluster::backup_jobs::SharedProgress;
 use pinfold_state::tree::Viewer;
 use std::fs::File;

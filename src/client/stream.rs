@@ -5,14 +5,14 @@
 //! complete only if its framing is intact and the `X-Stream-Error` trailer is absent or empty.
 
 use super::{api_error, refused, Client, CONNECT_TIMEOUT, IDLE_TIMEOUT, MAX_ANSWER};
-use crate::cli::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome};
 use bytes::{Buf, Bytes};
 use http_body_util::{combinators::BoxBody, BodyExt, Empty, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::{Method, Request};
 use memchr::memchr;
-use pinfold_api::http::endpoint::{http_handshake, Connection, Endpoint};
-use pinfold_api::rest::{KIND, PEER_ID};
+use pinfold_base::endpoint::{http_handshake, Connection, Endpoint};
+use pinfold_base::endpoint::{KIND, PEER_ID};
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
@@ -268,7 +268,7 @@ impl StreamedResponse {
                             .collect();
                         if !errors.is_empty() {
                             self.done = true;
-                            let message = crate::cli::text::plain(&errors.join("; ")).into_owned();
+                            let message = pinfold_base::log::plain(&errors.join("; ")).into_owned();
                             return Err(Failure::Api(ErrorBody { code: 500, message }));
                         }
                     }
@@ -296,7 +296,7 @@ impl StreamedResponse {
                     continue;
                 }
                 if self.debug {
-                    eprintln!("{}", crate::cli::text::plain(&String::from_utf8_lossy(&line)));
+                    eprintln!("{}", pinfold_base::log::plain(&String::from_utf8_lossy(&line)));
                 }
                 return Ok(Some(line));
             }

@@ -1,9 +1,9 @@
 //! The body of an upload: a form whose parts are files, written in pieces of bounded size as the connection
 //! takes them.
 
-use super::client::stream::{UploadBody, UPLOAD_PIECES};
 use super::failure::{Failure, Outcome};
 use super::progress::Counter;
+use crate::stream::{UploadBody, UPLOAD_PIECES};
 use bytes::{Bytes, BytesMut};
 use pinfold_base::input::percent;
 use std::io::{self, Read};
@@ -112,4 +112,33 @@ std::mem::take(&mut self.attributes),
         let piece = self.piece.split().freeze();
         self.sender.send_blocking(Ok(piece)).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
     }
+}
+
+/// Starts a thread that reads `source` into the returned upload body.
+pub fn body_from(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<UploadBody> {
+    let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
+    let name = name.to_owned();
+    let work = move || loop {
+        let mut piece = vec![0; PIECE];
+        let next = match source.read(&mut piece) {
+            Ok(0) => return,
+            Ok(read) => {
+                counter.add(read as u64);
+                piece.truncate(read);
+                Ok(Bytes::from(piece))
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => Err(io::Error::other(format!("{name}: {error}"))),
+        };
+        let over = next.is_err();
+        // A closed channel means that the request has already ended.
+        if sender.send_blocking(next).is_err() || over {
+            return;
+        }
+    };
+    std::thread::Builder::new()
+        .name("import".into())
+        .spawn(work)
+        .map_err(|e| Failure::argument("importing", format!("no thread: {e}")))?;
+    Ok(UploadBody { content_type: "application/x-ndjson".to_owned(), pieces })
 }

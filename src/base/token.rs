@@ -8,10 +8,9 @@
 //!
 //! It must never accept an unsigned token, or one for a user without a password.
 
+use crate::clock::Timestamp;
+use crate::password::Password;
 use data_encoding::BASE64URL_NOPAD;
-use pinfold_base::clock::Timestamp;
-use pinfold_base::password::Password;
-use pinfold_net::Key;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -60,12 +59,12 @@ impl TokenPayload {
 }
 
 /// Derives the signing key; `None` for an empty password, with which anybody could sign.
-fn key(password: &Password, secret: Option<&Key>, algorithm: hmac::Algorithm) -> Option<hmac::Key> {
+fn key(password: &Password, secret: Option<&[u8; 32]>, algorithm: hmac::Algorithm) -> Option<hmac::Key> {
     match password {
         Password::Plain(text) if text.is_empty() => None,
         Password::Plain(text) => Some(hmac::Key::new(algorithm, text.as_bytes())),
         Password::Hashed(hashed) => {
-            let words = [PURPOSE, secret.map_or(&[], Key::as_slice)].concat();
+            let words = [PURPOSE, secret.map_or(&[], <[u8; 32]>::as_slice)].concat();
             let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, hashed.hash()), &words);
             Some(hmac::Key::new(algorithm, derived.as_ref()))
         }
@@ -73,7 +72,7 @@ fn key(password: &Password, secret: Option<&Key>, algorithm: hmac::Algorithm) ->
 }
 
 /// Signs a token; `None` if the password is empty.
-pub fn issue(claims: &TokenPayload, password: &Password, secret: Option<&Key>) -> Option<String> {
+pub fn issue(claims: &TokenPayload, password: &Password, secret: Option<&[u8; 32]>) -> Option<String> {
     let header = BASE64URL_NOPAD.encode(br#"{"alg":"HS256","typ":"JWT"}"#);
     let signed = format!("{header}.{}", BASE64URL_NOPAD.encode(&serde_json::to_vec(claims).ok()?));
     let signature = hmac::sign(&key(password, secret, hmac::HMAC_SHA256)?, signed.as_bytes());
@@ -89,13 +88,13 @@ fn json(part: &str) -> Option<Value> {
 }
 
 /// The user that a token names, unverified.
-pub(super) fn issuer(token: &str) -> Option<String> {
+pub fn issuer(token: &str) -> Option<String> {
     let claims = json(token.split('.').nth(1).filter(|_| token.len() <= MAX_TOKEN)?)?;
     claims.get("iss")?.as_str().filter(|user| !user.is_empty()).map(str::to_owned)
 }
 
 /// Verifies a token against the password of its [`issuer`], and returns its payload.
-pub(super) fn check(token: &str, password: &Password, secret: Option<&Key>) -> Option<TokenPayload> {
+pub fn check(token: &str, password: &Password, secret: Option<&[u8; 32]>) -> Option<TokenPayload> {
     let user = issuer(token)?;
     let (signed, signature) = token.rsplit_once('.')?;
     let (header, payload) = signed.split_once('.')?;

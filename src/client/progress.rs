@@ -6,9 +6,10 @@
 //!
 //! In a peer's [job], the same thread reports to the peer instead.
 
-use super::{humanize, job};
+use super::job;
 use parking_lot::Mutex;
-use pinfold_cluster::backup_jobs::JobProgress;
+use pinfold_base::humanize;
+use pinfold_base::types::JobProgress;
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;

@@ -5,9 +5,9 @@
 //! addresses are tried in order. A folder's own file also gives the credentials, so that on the board itself
 //! `pinfold -c FOLDER status` needs no password on the command line.
 
+use crate::own::FolderApi;
 use libp2p::multiaddr::{Multiaddr, Protocol};
-use pinfold_api::http::endpoint::{Address, Endpoint};
-use pinfold_api::own::FolderApi;
+use pinfold_base::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::text;
 use pinfold_config::{own_api, Env, PeerFolder, MAX_FILE_BYTES};

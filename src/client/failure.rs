@@ -69,7 +69,7 @@ impl Failure {
     }
 
     /// The error message; `None` if there is none, or it is to be printed as JSON.
-    pub(crate) fn sentence(&self, encoding: Encoding) -> Option<String> {
+    pub fn sentence(&self, encoding: Encoding) -> Option<String> {
         Some(match self {
             Failure::Pipe | Failure::Found | Failure::Told(_) => return None,
             Failure::Usage(text) if text.ends_with('?') => text.clone(),

@@ -2,8 +2,8 @@
 
 use super::hosts::parse_host;
 use data_encoding::BASE64;
-use pinfold_api::http::endpoint::Endpoint;
 use pinfold_base::durable;
+use pinfold_base::endpoint::Endpoint;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::lookup::hint;
 use pinfold_base::tls::ServerTrust;

@@ -4,7 +4,7 @@
 //! happens when the peer is killed.
 
 use pinfold_base::error::{Context as _, Kind, Result};
-use pinfold_cluster::backup_jobs::JobProgress;
+use pinfold_base::types::JobProgress;
 use pinfold_state::tree::Viewer;
 use std::io::{self, Write as _};
 
@@ -16,11 +16,11 @@ pub const ENDS_WITH_INPUT: &str = "PINFOLD_ENDS_WITH_INPUT";
 pub const PROGRESS: &str = "\u{1e}";
 
 /// `None` unless this process is a job.
-pub(super) fn reader() -> Option<Viewer> {
+pub fn reader() -> Option<Viewer> {
     std::env::var(READER).ok().map(|json| serde_json::from_str(&json).unwrap_or(Viewer::Other))
 }
 
-pub(super) fn end_with_parent() -> Result<()> {
+pub fn end_with_parent() -> Result<()> {
     if reader().is_none() && std::env::var_os(ENDS_WITH_INPUT).is_none() {
         return Ok(());
     }

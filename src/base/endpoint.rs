@@ -1,5 +1,8 @@
 //! The client side: an API's address, and connections to it.
 
+use crate::error::{Error, Result};
+use crate::runtime::{self, boxed};
+use crate::tls::{self, ServerTrust};
 use bytes::Bytes;
 use futures::{AsyncRead, AsyncWrite};
 use futures_rustls::client::TlsStream;
@@ -7,18 +10,21 @@ use futures_rustls::rustls::pki_types::ServerName;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Body;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{CONTENT_LENGTH, HOST};
+use hyper::header::{HeaderName, CONTENT_LENGTH, HOST};
 use hyper::http::request;
 use hyper::{Method, Request, StatusCode};
-use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::{self, boxed};
-use pinfold_base::tls::{self, ServerTrust};
 use smol::net::{unix::UnixStream, TcpStream};
 use std::fmt::Display;
 use std::io;
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+/// The header that says what the path points to.
+pub const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
+
+/// Identifies the responding peer, on `GET /health` and wherever the page needs it.
+pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
 
 /// Largest answer that [`Endpoint::ask`] reads, bytes.
 const MAX_ANSWER: usize = 1 << 20;

@@ -5,17 +5,17 @@
 //! that is hashed, an expiring token signed with it. The certificate is not verified: it is our own file on
 //! our own machine, and may be the very thing that is broken.
 
-use crate::http::auth::token::{self, TokenPayload};
-use crate::http::endpoint::{Address, Endpoint};
 use bytes::Bytes;
 use hyper::header::AUTHORIZATION;
 use hyper::{Method, Request, StatusCode};
 use pinfold_base::advice::command;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::lookup::hint;
 use pinfold_base::password::{Password, PREFIX};
 use pinfold_base::runtime;
+use pinfold_base::token::{self, TokenPayload};
 use pinfold_base::types::ErrorBody;
 use pinfold_config::address::socket_path;
 use pinfold_config::{host_port, Config, PeerFolder, RestApiConfig, Secret};

@@ -1,4 +1,12 @@
-//! The HTTP client of the command line.
+//! The client for pinfold's own HTTP API, and what every command that uses it needs.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`hosts`], [`saved_login`], [`own`] | where the API is: by flag, by login, or by a folder on this machine |
+//! | [`stream`], [`form`] | responses and uploads of any size |
+//! | [`older_boards`] | boards that lack a route |
+//! | [`failure`], [`program_name`] | error messages and exit codes, under each of the executable's names |
+//! | [`output`], [`progress`], [`job`] | results; progress on a terminal, or for the peer that runs the command |
 //!
 //! [`Client::call`] returns one JSON response and [`Client::open`] a streamed one (listings, uploads,
 //! downloads); both use `stream.rs`. Other web servers, which may redirect or need a proxy, are reached
@@ -11,16 +19,26 @@
 //! If the address comes from a peer's folder, the client verifies that this peer is the one answering. While
 //! its daemon is off, another cluster may have taken the port.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
+pub mod failure;
+pub mod form;
 pub mod hosts;
+pub mod job;
+pub mod older_boards;
+pub mod output;
+pub mod own;
+pub mod program_name;
+pub mod progress;
 pub mod saved_login;
 pub mod stream;
 
-use super::failure::{Failure, Outcome};
-use super::globals::Globals;
-use super::program_name::ProgramName;
+use crate::failure::{Failure, Outcome};
+use crate::program_name::ProgramName;
 use hyper::Method;
-use pinfold_api::http::endpoint::{Address, Endpoint};
+use pinfold_base::endpoint::{Address, Endpoint};
 use pinfold_base::input::percent;
+use pinfold_base::log::plain;
 use pinfold_base::lookup::hint;
 use pinfold_base::snap;
 use pinfold_base::tls::{self, ServerTrust};
@@ -33,12 +51,12 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Longest wait for a connection to one address.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a response or its next piece. The slowest call, garbage collection on a large node,
 /// has its own limit of a day.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Largest answer that is not streamed: the result of garbage collection lists every removed block.
-pub(crate) const MAX_ANSWER: u64 = 256 << 20;
+pub const MAX_ANSWER: u64 = 256 << 20;
 /// Maximum length of a request's path and query, in bytes. It keeps the whole URL within 64 KiB.
 const MAX_ADDRESS: usize = 65_000;
 
@@ -50,6 +68,19 @@ enum HttpsReason {
     Asked,
     /// Credentials must not travel in the clear.
     Implied,
+}
+
+/// The global flags that say where the API is, and how to talk to it.
+#[derive(Default)]
+pub struct ClientOptions {
+    pub config: Option<String>,
+    pub host: Option<String>,
+    pub https: bool,
+    pub no_check_certificate: bool,
+    pub timeout: Option<Duration>,
+    pub basic_auth: Option<String>,
+    pub force_http: bool,
+    pub debug: bool,
 }
 
 pub struct Client {
@@ -69,27 +100,27 @@ pub struct Client {
 
 impl Client {
     /// Finds out where the API is and how to log in.
-    pub fn new(program_name: ProgramName, globals: &Globals, env: &Env) -> Outcome<Client> {
-        let mut verify = !globals.no_check_certificate;
+    pub fn new(program_name: ProgramName, options: &ClientOptions, env: &Env) -> Outcome<Client> {
+        let mut verify = !options.no_check_certificate;
         let mut authorization = None;
         let mut endpoints = None;
         let mut owner = None;
         // Use pinfold's default folder even without `-c`, because `up` may have chosen other ports.
         // The snap names root's folder for every user; the others use their login, as with the Debian package.
         let named =
-            globals.config.as_ref().map(PathBuf::from).filter(|folder| !snap::is_roots_folder(folder));
+            options.config.as_ref().map(PathBuf::from).filter(|folder| !snap::is_roots_folder(folder));
         let folder = named.or_else(|| {
-            own_folder().filter(|_| program_name == ProgramName::Pinfold && globals.host.is_none())
+            own_folder().filter(|_| program_name == ProgramName::Pinfold && options.host.is_none())
         });
         let suggests_login = program_name == ProgramName::Pinfold && folder.is_none();
-        let saved = if suggests_login { SavedLogin::for_host(globals.host.as_deref())? } else { None };
+        let saved = if suggests_login { SavedLogin::for_host(options.host.as_deref())? } else { None };
         if let Some(saved) = saved {
             let token = format!("Bearer {}", saved.token);
-            let authorization = globals.basic_auth.as_deref().map_or(token, basic);
+            let authorization = options.basic_auth.as_deref().map_or(token, basic);
             let trust = if verify { saved.trust() } else { ServerTrust::Any };
             return Ok(Client {
                 suggests_login,
-                ..Client::at(saved.endpoint()?, trust, Some(authorization), globals)
+                ..Client::at(saved.endpoint()?, trust, Some(authorization), options)
             });
         }
         if let Some(folder) = folder {
@@ -101,31 +132,31 @@ impl Client {
                     authorization = api.authorization;
                     // Explicit credentials or transport flags select the network API instead of the local
                     // socket.
-                    let is_explicit = globals.basic_auth.is_some() || globals.https || globals.force_http;
+                    let is_explicit = options.basic_auth.is_some() || options.https || options.force_http;
                     let socket = api.socket.filter(|_| !is_explicit);
                     endpoints = Some(socket.into_iter().chain(api.endpoints).collect());
-                    owner = peer.filter(|_| globals.host.is_none()).map(|peer| (folder, peer));
+                    owner = peer.filter(|_| options.host.is_none()).map(|peer| (folder, peer));
                 }
                 // With `--host`, the folder is only an optional source of credentials.
-                Err(_) if globals.host.is_some() => {}
+                Err(_) if options.host.is_some() => {}
                 Err(e) => return Err(Failure::argument("finding the API", e)),
             }
         }
-        let mut https = if globals.https { HttpsReason::Asked } else { HttpsReason::Not };
-        if let Some(text) = &globals.basic_auth {
+        let mut https = if options.https { HttpsReason::Asked } else { HttpsReason::Not };
+        if let Some(text) = &options.basic_auth {
             authorization = Some(basic(text));
-            if globals.force_http {
+            if options.force_http {
                 eprintln!("WARNING: sending credentials without encryption (--force-http)");
-            } else if endpoints.is_none() || globals.host.is_some() {
-                https = if globals.https { HttpsReason::Asked } else { HttpsReason::Implied };
+            } else if endpoints.is_none() || options.host.is_some() {
+                https = if options.https { HttpsReason::Asked } else { HttpsReason::Implied };
             }
         }
-        if globals.host.is_some() || endpoints.is_none() {
-            let text = globals.host.as_deref().unwrap_or(hosts::DEFAULT_HOST);
+        if options.host.is_some() || endpoints.is_none() {
+            let text = options.host.as_deref().unwrap_or(hosts::DEFAULT_HOST);
             let parsed = hosts::parse_hosts(text, https != HttpsReason::Not)
                 .map_err(|e| Failure::argument("parsing host multiaddress", e))?;
-            if globals.host.is_some() {
-                verify = !globals.no_check_certificate;
+            if options.host.is_some() {
+                verify = !options.no_check_certificate;
             }
             endpoints = Some(parsed);
         }
@@ -134,19 +165,19 @@ impl Client {
             return Err(Failure::argument("parsing host multiaddress", "--host contains no address"));
         }
         let private = endpoints.iter().all(|endpoint| endpoint.https || endpoint.is_this_machine());
-        let asked = globals.basic_auth.is_some() || globals.force_http;
-        if globals.host.is_some() && !private && !asked && authorization.take().is_some() {
+        let asked = options.basic_auth.is_some() || options.force_http;
+        if options.host.is_some() && !private && !asked && authorization.take().is_some() {
             eprintln!(
                 "WARNING: not sending the folder's password to {} without encryption: use --https, or --force-http \
                  to send it anyway",
-                globals.host.as_deref().unwrap_or_default()
+                options.host.as_deref().unwrap_or_default()
             );
         }
         let first = Client::at(
             endpoints[0].clone(),
             if verify { ServerTrust::System } else { ServerTrust::Any },
             authorization,
-            globals,
+            options,
         );
         Ok(Client { endpoints, https, owner, suggests_login, ..first })
     }
@@ -155,16 +186,16 @@ impl Client {
         endpoint: Endpoint,
         trust: ServerTrust,
         authorization: Option<String>,
-        globals: &Globals,
+        options: &ClientOptions,
     ) -> Client {
         Client {
             endpoints: vec![endpoint],
             authorization,
-            timeout: globals.timeout.filter(|t| *t > 0).map(Duration::from_secs),
+            timeout: options.timeout,
             trust,
             suggests_login: false,
             https: HttpsReason::Not,
-            debug: globals.debug,
+            debug: options.debug,
             owner: None,
             verified: OnceLock::new(),
         }
@@ -295,7 +326,7 @@ impl Client {
             return Ok(());
         }
         let (folder, place) = (folder.display(), endpoint.label());
-        let actual = super::text::plain(&actual);
+        let actual = plain(&actual);
         Err(Failure::argument(
             "finding the API",
             format!(
@@ -308,7 +339,7 @@ impl Client {
 
     fn trace(&self, text: &str) {
         if self.debug {
-            eprintln!("{}", super::text::plain(text.trim_end()));
+            eprintln!("{}", plain(text.trim_end()));
         }
     }
 }
@@ -347,10 +378,7 @@ fn parse(method: &Method, path: &str, body: &[u8]) -> Outcome<Option<Value>> {
 /// Converts a response with a status of 400 or above into a failure.
 fn api_error(status: u16, body: &[u8]) -> Failure {
     if let Ok(error) = serde_json::from_slice::<ErrorBody>(body) {
-        return Failure::Api(ErrorBody {
-            code: error.code,
-            message: super::text::plain(&error.message).into_owned(),
-        });
+        return Failure::Api(ErrorBody { code: error.code, message: plain(&error.message).into_owned() });
     }
     let text = String::from_utf8_lossy(body);
     let message = match text.trim() {
@@ -361,9 +389,9 @@ fn api_error(status: u16, body: &[u8]) -> Failure {
             .to_string(),
         // The message of Go's HTTP server, which ipfs-cluster uses.
         text if text.contains("HTTP request to an HTTPS server") => {
-            format!("{} (use --https)", super::text::plain(text))
+            format!("{} (use --https)", plain(text))
         }
-        text => super::text::plain(text).into_owned(),
+        text => plain(text).into_owned(),
     };
     Failure::Api(ErrorBody { code: status, message })
 }
@@ -512,7 +540,7 @@ mod tests {
         let at = |name: &str| Endpoint { place: Address::Unix(dir.path().join(name)), https: false };
         let client = Client {
             endpoints: vec![at("down"), at("up"), at("up")],
-            ..Client::at(at("up"), ServerTrust::Any, None, &Globals::default())
+            ..Client::at(at("up"), ServerTrust::Any, None, &ClientOptions::default())
         };
         for (method, path, times) in [
             (Method::GET, "/id", 2),

@@ -1,0 +1,64 @@
+//! Detects boards whose pinfold is too old for a command, and reports that uniformly.
+//!
+//! Such a board answers "not found" for an unknown route, and silently ignores unknown options. So its
+//! version is checked in advance where ignoring an option would do harm, and otherwise
+//! only after a failure.
+
+use crate::failure::{Failure, Outcome};
+use crate::Client;
+use hyper::{Method, StatusCode};
+use pinfold_base::error::Error;
+use pinfold_base::major_minor;
+use pinfold_base::types::{ErrorBody, VersionInfo};
+
+/// A release: major and minor.
+pub type Release = (u64, u64);
+
+/// The first release with snapshots for backups.
+pub const SNAPSHOTS: Release = (0, 12);
+/// The first release with roles.
+pub const ROLES: Release = (0, 13);
+/// The first release that merges a restore by path, and takes damaged archives.
+pub const MERGE: Release = (0, 14);
+
+/// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
+/// never are.
+pub fn older(client: &Client, than: Release) -> Option<String> {
+    let (there, _) = client.ask::<VersionInfo>(&Method::GET, "/version").ok()?;
+    major_minor(&there.version).is_some_and(|there| there < than).then_some(there.version)
+}
+
+pub fn refusal(version: &str) -> Failure {
+    let message = format!(
+        "this board runs pinfold {}, which cannot do that: upgrade it (this command is from pinfold {})",
+        pinfold_base::log::plain(version),
+        pinfold_base::VERSION
+    );
+    Failure::Api(ErrorBody { code: StatusCode::NOT_IMPLEMENTED.as_u16(), message })
+}
+
+/// Refuses a board that is older than a release.
+pub fn require(client: &Client, release: Release) -> Outcome {
+    older(client, release).map_or(Ok(()), |version| Err(refusal(&version)))
+}
+
+/// Explains the bare "not found" of a local peer that has not been restarted since an upgrade.
+pub fn explain_unknown_route(error: Error) -> Error {
+    match error.message() {
+        "not found" => Error::version("the running peer is an older pinfold: restart it first"),
+        _ => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_are_read_from_versions() {
+        assert_eq!(major_minor("0.4.0"), Some((0, 4)));
+        assert_eq!(major_minor("0.10.2-rc1"), Some((0, 10)));
+        assert_eq!(major_minor("1.1.6+git"), Some((1, 1)));
+        assert_eq!((major_minor(""), major_minor("x.y")), (None, None));
+    }
+}
