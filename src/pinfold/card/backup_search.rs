@@ -4,11 +4,11 @@
 use crate::card::devices::Device;
 use crate::card::paths::CardPaths;
 use crate::card::programs;
-use crate::cli::backup::inventory::open_regular;
-use crate::cli::backup::manifest::{
+use pinfold_backup::inventory::open_regular;
+use pinfold_backup::manifest::{
     read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest,
 };
-use crate::cli::backup::marks::BackupMark;
+use pinfold_backup::marks::BackupMark;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::types::Role;
 use pinfold_cluster::backup::SavedSecrets;

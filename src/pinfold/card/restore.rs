@@ -10,8 +10,8 @@ use crate::card::paths::{self, CardPaths};
 use crate::card::restore_choices::{self, RestorableBackup, RestoreChoices};
 use crate::card::stage::SetupStage;
 use crate::card::{peer, programs, restore_report, setup};
-use crate::daemon::backup_jobs::child::{JobCommand, JobOutput};
-use crate::daemon::backup_jobs::reports;
+use pinfold_backup::jobs::child::{JobCommand, JobOutput};
+use pinfold_backup::jobs::reports;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::humanize;
 use pinfold_base::input::login;
@@ -143,7 +143,7 @@ fn run(board: &Board, backup: &RestorableBackup) -> Result<RestoreSummary> {
     // The device name may belong to another disk by now.
     must_be_plugged_in(backup)?;
     let (progress, list) = (SharedProgress::default(), backup.list.clone());
-    let job = JobCommand::with(restore, &temporary, &Viewer::Other, progress.clone());
+    let job = JobCommand::new(restore, &temporary, &Viewer::Other, progress.clone());
     let running = job.supervise(move |job| job.run(&["restore", "--accounts", &list]));
     let output = runtime::block_on(smol::future::or(running, async {
         loop {

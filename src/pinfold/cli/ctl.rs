@@ -7,7 +7,7 @@ use super::commands::{self, Parsed};
 use super::pinning::{parse_cid, pin_path, PinWords};
 use super::wait::{self, WaitOptions};
 use super::{
-    add, at_risk, backup_schedule, dot, get, import, leftovers, moves, overview, restore, scrub, share, text,
+    add, at_risk, backup, backup_schedule, dot, get, import, leftovers, moves, overview, scrub, share, text,
     versions, zones,
 };
 use hyper::Method;
@@ -109,7 +109,7 @@ impl Ctl<'_> {
             Parsed::PinRm(args) => self.pin_rm(&args),
             Parsed::PinUpdate(args) => self.pin_update(&args),
             Parsed::PinImport(args) => import::run(self, &args),
-            Parsed::Restore(args) => restore::run(self, &args),
+            Parsed::Restore(args) => backup::restore(self, &args),
             Parsed::PinLs(args) => self.pin_ls(&args),
             Parsed::Status(args) => self.status(&args),
             Parsed::Sync(args) => self.on_pins("sync", args.local, args.what.as_deref()),

@@ -15,7 +15,7 @@ use pinfold_client::form::body_from;
 use pinfold_client::output::Encoding;
 use pinfold_client::progress::{Progress, Unit};
 use pinfold_client::Query;
-use pinfold_cluster::{ImportSummary, PlannedPin};
+use pinfold_cluster::PlannedPin;
 use pinfold_state::tree::transfer::end_of_pins;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _, Write as _};
@@ -137,7 +137,7 @@ pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_r
             (Encoding::Text, PlannedPin::Pin(pin)) => ctl.out.text(&pin_text(&pin)),
             (Encoding::Text, PlannedPin::Sum(sum)) => {
                 let note = if dry_run { "a dry run: nothing was pinned\n" } else { "" };
-                ctl.out.text(&(text(&sum) + note))
+                ctl.out.text(&(sum.text() + note))
             }
         })?;
     }
@@ -149,39 +149,20 @@ pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_r
     }
 }
 
-pub(super) fn text(done: &ImportSummary) -> String {
-    let mut words = String::new();
-    for note in &done.notes {
-        words.push_str(&format!("line {}: {}\n", note.line, plain(&note.text)));
-    }
-    for refused in &done.errors {
-        words.push_str(&format!("line {}: {}\n", refused.line, plain(&refused.error)));
-    }
-    let more = done.refused.saturating_sub(done.errors.len() as u64);
-    if more > 0 {
-        words.push_str(&format!("and {more} more\n"));
-    }
-    words.push_str(&format!(
-        "{} added, {} changed, {} already there, {} rejected\n",
-        done.added, done.changed, done.unchanged, done.refused
-    ));
-    words
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pinfold_cluster::RefusedLine;
+    use pinfold_cluster::{ImportSummary, RefusedLine};
 
     #[test]
     fn the_words_of_an_import() {
         let mut done =
             ImportSummary { lines: 9, added: 5, changed: 1, unchanged: 1, ..ImportSummary::default() };
-        assert_eq!(text(&done), "5 added, 1 changed, 1 already there, 0 rejected\n");
+        assert_eq!(done.text(), "5 added, 1 changed, 1 already there, 0 rejected\n");
         done.refused = 2;
         done.errors = vec![RefusedLine { line: 3, error: "no\x1b[1m CID".into() }];
         assert_eq!(
-            text(&done),
+            done.text(),
             "line 3: no\\u{1b}[1m CID\nand 1 more\n5 added, 1 changed, 1 already there, 2 rejected\n"
         );
     }

@@ -6,7 +6,6 @@
 //! within [`STOP_LIMIT`]. That limit does not cover leaving the cluster beforehand, or the final export of
 //! the pins.
 
-pub(crate) mod backup_jobs;
 mod build;
 mod certificates;
 mod control;

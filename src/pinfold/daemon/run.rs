@@ -4,7 +4,6 @@
 #[path = "../../../tests/fuzz/targets/whole_peer.rs"]
 pub(crate) mod fuzz;
 
-use super::backup_jobs::ChildRunner;
 use super::control::DaemonControl;
 use super::enter::{self, StartContext, StartDecision};
 use super::formation::{delete_dissolved, FormationWatch, MergeHistory, Surveyor};
@@ -18,6 +17,7 @@ use crate::compat::upgrade::{self, UpgradeOutcome};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_api::Listeners;
+use pinfold_backup::jobs::ChildRunner;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::humanize as human;
@@ -399,7 +399,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let how = config.notifications.clone().unwrap_or_default();
     let notifier = workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().to_owned()));
     let certificates = certificates::watch(&cluster, &config, &folder);
-    let runner = Arc::new(ChildRunner::new(&config, &folder));
+    let runner = Arc::new(ChildRunner::new(&config, &folder, super::restart::own_program));
     let backup_jobs = (!config.consensus.witness).then(|| cluster.backup_jobs().run_with(runner));
     Ok(RunningPeer {
         folder,

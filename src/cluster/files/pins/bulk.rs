@@ -33,6 +33,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::{must_be_content, ContentPath};
 use pinfold_base::input::pins::{ListEntry, ListedPin};
+use pinfold_base::log::plain;
 use pinfold_base::runtime;
 use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
@@ -91,6 +92,25 @@ pub struct LineNote {
 }
 
 impl ImportSummary {
+    pub fn text(&self) -> String {
+        let mut words = String::new();
+        for note in &self.notes {
+            words.push_str(&format!("line {}: {}\n", note.line, plain(&note.text)));
+        }
+        for refused in &self.errors {
+            words.push_str(&format!("line {}: {}\n", refused.line, plain(&refused.error)));
+        }
+        let more = self.refused.saturating_sub(self.errors.len() as u64);
+        if more > 0 {
+            words.push_str(&format!("and {more} more\n"));
+        }
+        words.push_str(&format!(
+            "{} added, {} changed, {} already there, {} rejected\n",
+            self.added, self.changed, self.unchanged, self.refused
+        ));
+        words
+    }
+
     fn add(&mut self, other: ImportSummary) {
         self.lines += other.lines;
         self.added += other.added;

@@ -1,0 +1,223 @@
+//! Turns a job's output into a report for an admin or an alert. The command runs with the board's permissions
+//! and may print any name, so lists of pins and damaged files are reduced to counts, and quoted text is
+//! removed from messages. The merge has already filtered the list of changes.
+
+use super::child::JobOutput;
+use super::folder::OpenFolder;
+use cid::Cid;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::text::counted;
+use pinfold_base::types::ErrorBody;
+use pinfold_cluster::backup::LeftOut;
+use pinfold_cluster::backup_jobs::{BackupTotals, ListedChange, RestoreSummary};
+use pinfold_state::codec::cut;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::Deserialize;
+use std::io::{BufReader, Seek as _};
+
+/// Maximum number of messages of one kind, and maximum length of a message or path in bytes.
+const MAX_SENTENCES: usize = 100;
+const MAX_TEXT: usize = 1_024;
+
+/// A list of which only the length is kept.
+type Counted = Vec<IgnoredAny>;
+
+#[derive(Deserialize)]
+struct BackupReport {
+    pins: u64,
+    content: ContentReport,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ContentReport {
+    pins: u64,
+    bytes: u64,
+    scrubbed: u64,
+    damaged: u64,
+    unavailable: u64,
+    affected_files: Counted,
+}
+
+/// What a restore and its dry run both print.
+#[derive(Deserialize)]
+struct MergeReport {
+    entries: u64,
+    changes: Vec<ListedChange>,
+    missing: Vec<String>,
+    notes: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct PreviewReport {
+    pin_count: u64,
+    accounts: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct PinsReport {
+    added: u64,
+    refused: u64,
+    without_content: u64,
+    short_of_copies: u64,
+    #[serde(default)]
+    left_out: Vec<LeftOut>,
+    affected_files: Counted,
+}
+
+impl JobOutput {
+    fn json<T: DeserializeOwned>(&self) -> Option<T> {
+        (&self.stdout).rewind().ok()?;
+        serde_json::from_reader(BufReader::new(&self.stdout)).ok()
+    }
+
+    fn report<T: DeserializeOwned>(&self) -> Result<T> {
+        self.json().ok_or_else(|| self.failure())
+    }
+
+    fn failure(&self) -> Error {
+        let said = self.json::<ErrorBody>().map(|body| body.message).or(self.error.clone());
+        Error::io(match said.filter(|_| self.status.code().is_some()) {
+            Some(sentence) => without_names(&sentence),
+            None => format!(
+                "its process ended early ({}): check the board's free memory, and start it again",
+                self.status
+            ),
+        })
+    }
+}
+
+pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTotals> {
+    if output.status.code() == Some(Kind::Full.exit_code().into()) {
+        return Err(Error::full(format!(
+            "the disk of {:?} is full: free some space, keep fewer backups, or use a larger one; another cluster's backups and \
+             the last good one stay until `pinfold backup --drop` removes them, and a damaged one stops all freeing",
+            folder.path
+        )));
+    }
+    let report: BackupReport = output.report()?;
+    let ContentReport { pins, bytes, scrubbed, damaged, unavailable, affected_files } = report.content;
+    if report.pins == 0 && pins + unavailable > 0 {
+        return Err(Error::conflict(
+            "the cluster is empty, and an empty backup does not replace ones with content: restore one, or choose another folder",
+        ));
+    }
+    if unavailable > 0 {
+        let disk = if damaged > 0 { "; also check the backup disk, which had damaged archives" } else { "" };
+        return Err(Error::unavailable(format!(
+            "it has all but {} with {}, which no board could provide: start the boards that are off, or delete for good what is listed as lost{disk}",
+            counted(unavailable, "pin"),
+            counted(affected_files.len(), "file")
+        )));
+    }
+    if output.status.code() == Some(1) {
+        return Err(Error::corrupt("the newest backup is damaged: check the backup disk, or use another"));
+    }
+    if !output.status.success() {
+        return Err(output.failure());
+    }
+    Ok(BackupTotals { new_bytes: bytes, verified_bytes: scrubbed, damaged, free_bytes: folder.free_bytes() })
+}
+
+pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
+    let MergeReport { entries, mut changes, missing, notes } = output.report()?;
+    for text in changes.iter_mut().flat_map(|change| [&mut change.path, &mut change.detail]) {
+        text.truncate(cut(text, MAX_TEXT).len());
+    }
+    let mut summary = RestoreSummary {
+        entries,
+        changes,
+        missing: sentences(&missing),
+        notes: sentences(&notes),
+        ..RestoreSummary::default()
+    };
+    if is_preview {
+        let PreviewReport { pin_count, accounts } = output.report()?;
+        return Ok(RestoreSummary { pins: pin_count, accounts: sentences(&accounts), ..summary });
+    }
+    let pins: PinsReport = output.report()?;
+    for (count, noun, what) in [
+        (
+            pins.affected_files.len() as u64,
+            "file",
+            "that this backup has only in part or not at all: try another backup",
+        ),
+        (pins.without_content, "pin", "with missing or damaged content"),
+        (pins.refused, "pin", "that the cluster refused: check that it has enough boards and space"),
+        (pins.short_of_copies, "pin", "with too few copies: check the boards' free space"),
+    ] {
+        summary.missing.extend((count > 0).then(|| format!("{} {what}", counted(count, noun))));
+    }
+    if pins.without_content == 0 && pins.left_out.iter().any(|left_out| left_out.what == "content") {
+        summary.notes.push(
+            "this backup lacks content, so some files can be read only if a board still has them".to_owned(),
+        );
+    }
+    if !output.status.success() && summary.missing.is_empty() {
+        return Err(output.failure());
+    }
+    Ok(RestoreSummary { pins: pins.added, ..summary })
+}
+
+/// Strips names from messages and merges duplicates.
+fn sentences(all: &[String]) -> Vec<String> {
+    let (mut distinct, mut more) = (Vec::<(String, u64)>::new(), 0);
+    for sentence in all.iter().map(|sentence| without_names(sentence)) {
+        match distinct.iter().position(|(known, _)| *known == sentence) {
+            Some(at) => distinct[at].1 += 1,
+            None if distinct.len() < MAX_SENTENCES => distinct.push((sentence, 1)),
+            None => more += 1,
+        }
+    }
+    let listed = distinct
+        .into_iter()
+        .map(|(text, times)| if times == 1 { text } else { format!("{text} ({times} times)") });
+    listed.chain((more > 0).then(|| format!("and {more} more"))).collect()
+}
+
+/// Strips names, which messages put in quotes or after a CID. User and token names are kept, since admins can
+/// see them anyway.
+fn without_names(sentence: &str) -> String {
+    let mut text = match sentence.split_once('"') {
+        Some(("the user " | "the token ", _)) | None => sentence.to_owned(),
+        // From the first quote to the last, because a name may contain quotes itself.
+        Some((before, rest)) => format!("{before}…{}", rest.rsplit_once('"').map_or("", |(_, after)| after)),
+    };
+    let cid = text.split(|c: char| !c.is_ascii_alphanumeric()).find(|word| word.parse::<Cid>().is_ok());
+    if let Some((before, rest)) = cid.and_then(|cid| text.split_once(cid)) {
+        text = format!("{before}…{}", rest.rfind(": ").map_or("", |cause| &rest[cause..]));
+        return without_names(&text);
+    }
+    cut(&text, MAX_TEXT).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_users_and_tokens_are_named() {
+        let said = [
+            r#"the link to "my "best" plan""#,
+            r#"the link to "diary""#,
+            r#"the public mark of "bob/site": that is missing"#,
+            r#"the user "bob""#,
+            "reading QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o bob/a: b: the disk failed",
+            r#"cut off "bob/di"#,
+        ];
+        assert_eq!(
+            sentences(&said.map(String::from)),
+            [
+                "the link to … (2 times)",
+                "the public mark of …: that is missing",
+                said[3],
+                "reading …: the disk failed",
+                "cut off …"
+            ]
+        );
+        assert_eq!(
+            sentences(&Vec::from_iter((0..103).map(|n| n.to_string())))[MAX_SENTENCES..],
+            ["and 3 more"]
+        );
+    }
+}

@@ -1,0 +1,412 @@
+//! `restore`: merges a backup into a running cluster.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `scope` | which pins and entries are wanted |
+//! | `sending` | pins, with the intact blocks of their archives |
+//! | `stored` | putting those archives together from a folder's blocks |
+//! | `tree` | files and folders |
+//! | `accounts` | users, tokens, keys, links and public marks |
+//! | `copies` | waiting for the further copies |
+//! | `preview` | `--dry-run` |
+//!
+//! Each archive is pinned as it arrives, with the replication that its line of the list specifies. The file
+//! tree follows, then the accounts. Existing data is left unchanged, so an interrupted restore can simply be
+//! repeated. Pins whose content the backup lacks are created too, because a board may have it. The command
+//! must never exit with 0 if anything in the backup was not restored.
+
+mod accounts;
+mod copies;
+mod preview;
+mod scope;
+mod sending;
+mod stored;
+mod tree;
+
+use super::archives::store::ArchiveStore;
+use crate::checked::VerifiedSource;
+use crate::compat;
+use crate::damage::{AffectedFile, DamageReport};
+use crate::inventory;
+use crate::list::{key, PinList};
+use crate::manifest::{BackupPart, Manifest};
+use crate::reading::{self, BackupVisitor, SavedBackup};
+use crate::retention::{most_complete, BackupOwner};
+use crate::source::BackupBlocks;
+use crate::{tell_left_out, STANDARD_STREAM};
+use accounts::AccountPolicy;
+use cid::Cid;
+use pinfold_base::advice::{here, quoted};
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::log::plain;
+use pinfold_base::text::counted;
+use pinfold_base::types::JobProgress;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::form::body_from;
+use pinfold_client::older_boards;
+use pinfold_client::output::{Encoding, Output};
+use pinfold_client::progress::{Progress, Unit};
+use pinfold_client::{Client, MAX_ANSWER};
+use pinfold_cluster::backup::LeftOut;
+use pinfold_cluster::files::{MergeChange, TreeReport, TreeRules};
+use pinfold_cluster::{ImportSummary, RefusedLine};
+use pinfold_state::PinMode;
+use scope::{Relevance, RestoreScope};
+use sending::{PinSender, RestoreRules, SentPins};
+use serde::de::DeserializeOwned;
+use serde::Serialize;
+use serde_json::json;
+use std::fs::File;
+use std::io::{self, BufWriter, Seek as _, Write as _};
+use std::path::Path;
+
+/// The flags of `restore`.
+pub struct RestoreOptions {
+    pub from: String,
+    pub only: Option<String>,
+    pub accounts: bool,
+    pub no_accounts: bool,
+    pub dry_run: bool,
+}
+
+/// The result, as `--enc json` prints it.
+#[derive(Default, Serialize)]
+struct RestoreReport {
+    #[serde(flatten)]
+    pins: ImportSummary,
+    /// Pins whose content was restored.
+    content: u64,
+    /// Pins whose content was not restored, although the backup should have it. Standard error names each.
+    without_content: u64,
+    /// Pins of which a board could not make its copy. Standard error names each.
+    short_of_copies: u64,
+    /// Files and folders that were added.
+    entries: u64,
+    /// Files whose content the backup lacks.
+    affected_files: Vec<AffectedFile>,
+    /// Entries that needed special handling, or differ from the backup.
+    changes: Vec<MergeChange>,
+    /// Whether accounts were restored.
+    accounts: bool,
+    /// Anything else that was not restored.
+    missing: Vec<String>,
+    notes: Vec<String>,
+    /// What the backup never had.
+    left_out: Vec<LeftOut>,
+}
+
+impl RestoreReport {
+    fn is_complete(&self) -> bool {
+        self.pins.refused + self.without_content + self.short_of_copies == 0 && self.missing.is_empty()
+    }
+
+    fn tell_notes(&self) -> io::Result<()> {
+        self.notes.iter().try_for_each(|note| writeln!(io::stderr(), "{}", plain(note)))?;
+        self.missing.iter().try_for_each(|missing| writeln!(io::stderr(), "not restored: {}", plain(missing)))
+    }
+}
+
+struct Restorer<'a> {
+    sender: PinSender<'a>,
+    permission: AccountPolicy,
+    rules: RestoreRules,
+    scope: RestoreScope,
+    findings: DamageReport,
+    is_dry_run: bool,
+}
+
+/// Runs `restore`.
+///
+/// # Errors
+/// The backup is missing or truncated, or the API is unreachable. [`Failure::Found`] if anything was not
+/// restored.
+pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outcome {
+    let only = options.only.as_deref().map(TreePath::parse).transpose();
+    let scope = RestoreScope::new(only.map_err(|error| Failure::argument("parsing --only", error))?);
+    let permission = AccountPolicy::find(client, options, scope.is_everything())?;
+    if options.from != STANDARD_STREAM {
+        point_out_others(Path::new(&options.from))?;
+    }
+    let is_older_board = older_boards::older(client, older_boards::MERGE).is_some();
+    let mut restoring = Restorer {
+        sender: PinSender::new(client, Progress::start(JobProgress::RESTORING, Unit::Bytes, 0)),
+        permission,
+        rules: RestoreRules { provisional: true, partial: !is_older_board, ..RestoreRules::default() },
+        scope,
+        findings: DamageReport::default(),
+        is_dry_run: options.dry_run,
+    };
+    let saved = reading::read(&options.from, &mut restoring)?;
+    let rules = TreeRules {
+        dry_run: options.dry_run,
+        unmark: !permission.is_granted,
+        cluster: saved
+            .manifest
+            .as_ref()
+            .map(|manifest| manifest.snapshot.cluster.clone())
+            .unwrap_or_default(),
+        ancestors: saved.manifest.iter().flat_map(|manifest| manifest.snapshot.ancestors.clone()).collect(),
+        no_accounts: options.no_accounts,
+        homes: std::mem::take(&mut restoring.scope.homes),
+    };
+    if options.dry_run {
+        drop(restoring.sender);
+        return preview::run(client, out, &saved, &restoring.scope, permission, &rules);
+    }
+    restoring.send_the_rest(&saved)?;
+    let Restorer { sender, scope, findings, rules: pin_rules, .. } = restoring;
+    let sent = sender.finish();
+    let mut report = RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
+    report.add_pins(&saved, &scope, &findings, &sent)?;
+    let mut merged = match is_older_board {
+        true => saved.tree().map(|file| compat::restore::merge_tree(client, file, &rules)).transpose()?,
+        false => tree::merge(client, &saved, &scope, &findings, &rules)?,
+    };
+    // A pin that existed only for the cluster's own files ends with them, possibly just before the restored
+    // entries claim it. So if entries were skipped, pin again and repeat the merge.
+    let mut has_repinned = false;
+    if let Some(first) = merged.as_mut().filter(|first| first.skipped > 0 && !is_older_board) {
+        has_repinned = pin_again(client, &saved, &scope, pin_rules, &sent)?;
+        if has_repinned {
+            first.add_repetition(tree::merge(client, &saved, &scope, &findings, &rules)?.unwrap_or_default());
+        }
+    }
+    let mut folders = Vec::new();
+    if let Some(mut merged) = merged {
+        let TreeReport { restored, skipped, .. } = merged;
+        writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} without their pin")?;
+        folders = std::mem::take(&mut merged.folders);
+        report.add_tree(merged);
+    }
+    if !has_requests(&saved) && report.content > 0 {
+        let whole =
+            scope.pins(&saved.list).filter(|pin| pin.as_ref().map_or(true, |pin| findings.covers(pin)));
+        let lines = whole.map(|pin| scope.line(&saved.list, &pin?.cid));
+        compat::restore::convert_names(client, lines, &mut report.entries, &mut report.notes)?;
+    }
+    permission.restore(client, &saved, sent.total.unmarked, &folders, &mut report)?;
+    if !is_older_board && has_requests(&saved) {
+        let finished = tree::finish(client, &saved, &scope)?;
+        report.entries += finished.converted;
+        // Released pins count as unchanged: the cluster already had their files under other pins.
+        let needless = finished.released.iter().filter(|pin| findings.is_whole(&pin.0)).count() as u64;
+        let needless = needless.min(report.pins.added);
+        report.pins.added -= needless;
+        report.pins.unchanged += needless;
+    }
+    if saved.list.count() == 0 {
+        writeln!(io::stderr(), "there is no pin in the backup")?;
+    } else if out.encoding == Encoding::Text {
+        out.text(&report.pins.text())?;
+        out.flush()?;
+    }
+    // Pins without content would hold up the boards' queues.
+    if saved.has_content() && report.without_content == 0 {
+        let mut awaited = sent.stored;
+        if report.content < report.pins.lines {
+            for pin in scope.pins(&saved.list) {
+                if let Some(pin) = Some(pin?).filter(|pin| saved.was_never_fetched(&pin.cid)) {
+                    awaited.remove(&key(&pin.cid));
+                }
+            }
+        }
+        let is_settled = copies::wait(client, &awaited, &mut report)?;
+        let doubt = "any content that the cluster deleted during the restore: run the restore again";
+        report.missing.extend((has_repinned && !is_settled).then(|| doubt.to_owned()));
+    }
+    report.left_out = saved.manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
+    tell_left_out(&report.left_out)?;
+    for change in &report.changes {
+        writeln!(io::stderr(), "{}", plain(&tree::describe(change)))?;
+    }
+    report.tell_notes()?;
+    if out.encoding == Encoding::Json {
+        out.json(&json!(report))?;
+    }
+    report.is_complete().then_some(()).ok_or(Failure::Found)
+}
+
+/// A folder's newest backup may be of the cluster that has replaced the lost one, or of a run that failed.
+fn point_out_others(from: &Path) -> Outcome {
+    // Reading the backup reports what is wrong with `from`.
+    let newest = reading::locate(from).ok().filter(|(folder, _)| *folder == from).map(|(_, list)| list);
+    let Some(manifest) = newest.as_deref().and_then(Manifest::of_list) else { return Ok(()) };
+    let backups = inventory::backups_in(from, &manifest.snapshot)?;
+    let own = backups.iter().filter(|backup| backup.owner == BackupOwner::Own);
+    let best = most_complete(own).map(|number| from.join(BackupPart::List.name(number)));
+    let better = best.filter(|best| Some(best) != newest.as_ref());
+    let hints = [
+        better.map(|list| format!("{} is older, but lacks less content", list.display())),
+        inventory::describe_others(&inventory::lists_of_others(from, &backups)),
+    ];
+    if let Some(last) = backups
+        .last()
+        .filter(|last| Some(last.number) > newest.as_deref().and_then(BackupPart::number_of_list))
+    {
+        writeln!(
+            io::stderr(),
+            "{} is missing, so an older backup is restored",
+            BackupPart::List.name(last.number)
+        )?;
+    }
+    for hint in hints.iter().flatten() {
+        writeln!(io::stderr(), "{hint}; to restore that one, name it instead of the folder")?;
+    }
+    Ok(())
+}
+
+impl BackupVisitor for Restorer<'_> {
+    fn begin(&mut self, saved: &SavedBackup) -> Outcome {
+        if let Some(list) = saved.lone_list.as_ref().filter(|_| saved.manifest.is_none()) {
+            return Err(Failure::Local(Error::not_found(here(format!(
+                "the backup has lists of pins and no files; to pin what the list names and fetch it from other boards: `pinfold \
+                 pin import {}`",
+                quoted(list)
+            )))));
+        }
+        let (marks, requests) = (self.permission.is_granted, has_requests(saved));
+        self.rules = RestoreRules { provisional: false, marks, requests, ..self.rules };
+        Ok(self.scope.read(saved, self.permission.restores_links())?)
+    }
+
+    fn reads_content(&self) -> bool {
+        !self.is_dry_run
+    }
+
+    fn shared_archives(&mut self, list: &PinList, store: &mut ArchiveStore) -> Outcome {
+        self.send_stored(list, store)
+    }
+
+    fn wants(&self, cid: &Cid) -> bool {
+        !self.is_dry_run && self.scope.wants(cid) && !self.findings.is_whole(cid)
+    }
+
+    fn archive(
+        &mut self,
+        list: Option<&PinList>,
+        _: &str,
+        cid: Cid,
+        archive: &mut dyn BackupBlocks,
+    ) -> Outcome {
+        let line = match list {
+            Some(list) => self.scope.line(list, &cid)?,
+            None if self.scope.is_everything() => json!({ "cid": cid.to_string() }).to_string().into_bytes(),
+            None => {
+                let why = "this stream has its list at the end: unpack it with tar, and name the folder";
+                return Err(Failure::argument("parsing --only", why));
+            }
+        };
+        let mut archive = match self.scope.parts(&cid) {
+            Some(files) => VerifiedSource::only(files, cid, archive),
+            None => VerifiedSource::of(cid, archive),
+        };
+        self.sender.push(self.rules, cid, line, Some(&mut archive))?;
+        if list.and_then(|list| list.mode(&cid)) == Some(PinMode::Recursive) {
+            self.sender.tell_missing(&cid, archive.dag.missing())?;
+        }
+        self.findings.add(&cid, archive.dag);
+        Ok(())
+    }
+}
+
+impl Restorer<'_> {
+    /// Sends the pins that were not already sent with an archive.
+    fn send_the_rest(&mut self, saved: &SavedBackup) -> Outcome {
+        self.sender.flush()?;
+        for pin in self.scope.pins(&saved.list) {
+            let (cid, sent) = (pin?.cid, &self.sender.sent);
+            if !sent.stored.contains(&key(&cid)) && !sent.rejected.contains(&key(&cid)) {
+                self.sender.push(self.rules, cid, self.scope.line(&saved.list, &cid)?, None)?;
+            }
+        }
+        self.sender.flush()
+    }
+}
+
+impl RestoreReport {
+    /// Counts the pins, and names those that lack their content, with their files.
+    fn add_pins(
+        &mut self,
+        saved: &SavedBackup,
+        scope: &RestoreScope,
+        findings: &DamageReport,
+        sent: &SentPins,
+    ) -> Outcome {
+        for pin in scope.pins(&saved.list) {
+            let pin = pin?;
+            let key = key(&pin.cid);
+            let has_parts = |files: &[Cid]| files.iter().all(|file| findings.has_part(file));
+            self.pins.lines += 1;
+            if sent.rejected.contains(&key) {
+                self.pins.refused += 1;
+                let error = sent.reasons.get(&key).map(|why| format!("{}: {why}", pin.label()));
+                self.pins.errors.extend(error.map(|error| RefusedLine { line: pin.number, error }));
+            } else if findings.covers(&pin) || scope.parts(&pin.cid).is_some_and(has_parts) {
+                self.content += 1;
+            } else if saved.has_content() && !saved.was_never_fetched(&pin.cid) {
+                self.without_content += 1;
+                writeln!(io::stderr(), "{}", findings.verdict(&pin))?;
+            }
+        }
+        if self.without_content > 0 {
+            self.affected_files =
+                findings.name_affected(&saved.list.file, |file| scope.role(file) == Relevance::Wanted)?;
+        }
+        self.pins.added = sent.total.added;
+        self.pins.changed = sent.total.changed;
+        self.pins.unchanged = sent.total.unchanged;
+        self.notes.extend(
+            (scope.expired > 0).then(|| format!("skipped {}", counted(scope.expired, "expired pin"))),
+        );
+        Ok(writeln!(io::stderr(), "the content of {} is back", counted(self.content, "pin"))?)
+    }
+}
+
+/// Sends the entries' pins again, and returns whether any had disappeared. No content is sent, since blocks
+/// stay until the next garbage collection.
+fn pin_again(
+    client: &Client,
+    saved: &SavedBackup,
+    scope: &RestoreScope,
+    rules: RestoreRules,
+    sent: &SentPins,
+) -> Outcome<bool> {
+    let mut sender = PinSender::new(client, Progress::none());
+    for pin in scope.pins(&saved.list) {
+        let pin = pin?;
+        if sent.stored.contains(&key(&pin.cid)) && scope.interim(&pin).is_some() {
+            sender.push(rules, pin.cid, scope.line(&saved.list, &pin.cid)?, None)?;
+        }
+    }
+    sender.flush()?;
+    Ok(sender.finish().total.added > 0)
+}
+
+/// Whether a backup is from a cluster with a file tree, in which requests are those of the pinning service.
+fn has_requests(saved: &SavedBackup) -> bool {
+    saved.list.has_tree || saved.manifest.as_ref().is_some_and(|manifest| manifest.snapshot.applied > 0)
+}
+
+/// Posts lines of JSON.
+pub(crate) fn post<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    lines: impl Iterator<Item = Result<Vec<u8>>>,
+) -> Outcome<T> {
+    const WRITING: &str = "writing a temporary file";
+    let mut file = BufWriter::new(tempfile::tempfile().context(WRITING)?);
+    for line in lines {
+        file.write_all(&line?).and_then(|()| file.write_all(b"\n")).context(WRITING)?;
+    }
+    file.flush().context(WRITING)?;
+    post_file(client, path, file.get_ref())
+}
+
+pub(crate) fn post_file<T: DeserializeOwned>(client: &Client, path: &str, file: &File) -> Outcome<T> {
+    let mut file = file.try_clone().context("reading the backup")?;
+    file.rewind().context("reading the backup")?;
+    let upload = body_from(Box::new(file), "the backup", Progress::none().counter())?;
+    serde_json::from_slice(&client.upload(path, upload)?.read_whole(MAX_ANSWER)?)
+        .map_err(|e| Failure::Transport(format!("unexpected answer to POST {path}: {e}")))
+}

@@ -1,0 +1,168 @@
+//! Which pins and entries of a backup a restore covers.
+
+use crate::list::{key, lines, pins, ListedContent, PinList};
+use crate::reading::SavedBackup;
+use crate::records::{records, LocatedRecord};
+use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_cluster::backup::{ExtraLine, InterimPin};
+use pinfold_state::tree::{StoredCid, DERIVED_IDS};
+use serde_json::{json, Value};
+use std::collections::{HashMap, HashSet};
+
+/// Pins are identified by their [`key`]s.
+#[derive(Default)]
+pub struct RestoreScope {
+    only: Option<TreePath>,
+    /// Pins that the entries need.
+    needed: HashSet<u64>,
+    /// Plain pins that are not restored as such, because they have expired or only some files are wanted. The
+    /// value is the timestamp of the interim pin that keeps their content, which distinguishes it from a
+    /// plain pin that the cluster may still have.
+    dropped: HashMap<u64, i64>,
+    /// Pins that do not come back at all.
+    unwanted: HashSet<u64>,
+    /// For pins of folders, the only files of theirs that are wanted.
+    parts: HashMap<u64, Vec<Cid>>,
+    /// How many plain pins have expired.
+    pub expired: u64,
+    /// Whether any name has older versions.
+    pub has_versions: bool,
+    /// The owner of each private folder, and when that was created.
+    pub homes: Vec<(String, i64)>,
+}
+
+#[derive(PartialEq, Eq)]
+pub enum Relevance {
+    Wanted,
+    /// A folder above what is wanted.
+    Ancestor,
+    Unwanted,
+}
+
+impl RestoreScope {
+    /// The scope is incomplete until [`RestoreScope::read`] has been called.
+    pub fn new(only: Option<TreePath>) -> RestoreScope {
+        RestoreScope { only: only.filter(|path| !path.0.is_empty()), ..RestoreScope::default() }
+    }
+
+    pub fn is_everything(&self) -> bool {
+        self.only.is_none()
+    }
+
+    /// Reads a backup. Pins that only links keep are wanted only `with_links`.
+    pub fn read(&mut self, saved: &SavedBackup, with_links: bool) -> Result<()> {
+        self.read_tree(saved)?;
+        for line in saved.entries.iter().flat_map(lines).filter(|_| self.only.is_none()) {
+            let extra = serde_json::from_slice(&line?)
+                .map_err(|e| Error::invalid(format!("invalid entry in the backup: {e}")))?;
+            match extra {
+                ExtraLine::OnlyLinked(cid) if !with_links => _ = self.unwanted.insert(key(&cid.0)),
+                ExtraLine::Linked { entry, .. } if with_links => {
+                    self.needed.extend(entry.pins().map(|cid| key(&cid)))
+                }
+                _ => {}
+            }
+        }
+        let now = Timestamp::now();
+        for pin in pins(&saved.list.file) {
+            let pin = pin?;
+            let key = key(&pin.cid);
+            let has_expired = pin.is_plain && pin.has_expired(now) && self.only.is_none();
+            self.has_versions |= pin.is_version && self.only.is_none();
+            self.expired += u64::from(has_expired);
+            if has_expired || self.only.is_some() {
+                let is_wanted = self.needed.contains(&key) || has_expired && pin.has_requests;
+                self.unwanted.extend((!is_wanted).then_some(key));
+                self.dropped.extend((is_wanted && pin.is_plain).then_some((key, pin.made.max(2) - 1)));
+            }
+        }
+        Ok(())
+    }
+
+    fn read_tree(&mut self, saved: &SavedBackup) -> Result<()> {
+        let mut needed_whole = HashSet::new();
+        let mut is_found = false;
+        for located in saved.tree().into_iter().flat_map(records) {
+            let located = located?;
+            let entry = &located.record.entry;
+            let owner =
+                entry.access().and_then(|access| access.owner.clone()).filter(|_| entry.id >= DERIVED_IDS);
+            self.homes.extend(owner.map(|owner| (owner, entry.created)));
+            if self.role(&located) != Relevance::Wanted {
+                continue;
+            }
+            is_found = true;
+            self.needed.extend(entry.pins().map(|cid| key(&cid)));
+            if self.only.is_some() {
+                needed_whole.extend(
+                    entry.own_pin().into_iter().chain(entry.preview.map(|cid| cid.0)).map(|cid| key(&cid)),
+                );
+                if let Some(pin) =
+                    entry.keeper.map(|pin| key(&pin.0)).filter(|pin| !needed_whole.contains(pin))
+                {
+                    self.parts.entry(pin).or_default().extend(entry.cid().filter(|_| !entry.is_folder()));
+                }
+            }
+        }
+        self.parts.retain(|pin, _| !needed_whole.contains(pin));
+        match self.only.as_ref().filter(|_| !is_found) {
+            Some(path) => Err(Error::not_found(format!(
+                "the backup has no file or folder {:?}: check the path, or name an older list instead of the folder",
+                path.to_string()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    pub fn role(&self, located: &LocatedRecord) -> Relevance {
+        let Some(only) = &self.only else { return Relevance::Wanted };
+        match TreePath::parse(&located.path) {
+            _ if located.is_removed || located.path.is_empty() => Relevance::Unwanted,
+            Ok(path) if path.is_within(only) => Relevance::Wanted,
+            Ok(path) if only.is_within(&path) => Relevance::Ancestor,
+            _ => Relevance::Unwanted,
+        }
+    }
+
+    pub fn wants(&self, cid: &Cid) -> bool {
+        !self.unwanted.contains(&key(cid))
+    }
+
+    /// The only files that are wanted of a pin, unless all of it is.
+    pub fn parts(&self, cid: &Cid) -> Option<&[Cid]> {
+        self.parts.get(&key(cid)).map(Vec::as_slice)
+    }
+
+    pub fn pins<'a>(&'a self, list: &'a PinList) -> impl Iterator<Item = Result<ListedContent>> + 'a {
+        pins(&list.file).filter(|pin| pin.as_ref().map_or(true, |pin| self.wants(&pin.cid)))
+    }
+
+    /// The pin that stands in for entries, if a pin is restored for nothing but those.
+    pub fn interim(&self, pin: &ListedContent) -> Option<InterimPin> {
+        let dropped = self.dropped.get(&key(&pin.cid)).copied();
+        let has_own_claim = pin.is_plain && dropped.is_none() || pin.has_requests && self.only.is_none();
+        let interim = InterimPin {
+            cid: StoredCid(pin.cid),
+            made: dropped.unwrap_or(pin.made),
+            is_handed_over: dropped.is_none(),
+        };
+        (self.needed.contains(&key(&pin.cid)) && !has_own_claim).then_some(interim)
+    }
+
+    /// The line of a pin, with only those of its claims that are restored.
+    pub fn line(&self, list: &PinList, cid: &Cid) -> Result<Vec<u8>> {
+        let mut fields = list.fields(cid)?;
+        if self.only.is_some() {
+            fields.remove("requests");
+        }
+        if let Some(time) = self.dropped.get(&key(cid)).copied().map(Timestamp::from_secs) {
+            fields.retain(|name, _| !["name", "metadata", "expire_at"].contains(&name.as_str()));
+            fields
+                .extend([("only_requested".to_owned(), json!(true)), ("timestamp".to_owned(), json!(time))]);
+        }
+        Ok(Value::Object(fields).to_string().into_bytes())
+    }
+}

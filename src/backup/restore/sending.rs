@@ -1,0 +1,199 @@
+//! Sends pins with their archives to `POST /restore/pins`: small ones together, each large one by itself.
+
+use crate::list::key;
+use crate::pack::SMALL;
+use cid::Cid;
+use pinfold_base::error::{Context as _, Kind};
+use pinfold_base::log::plain;
+use pinfold_base::text::counted;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::form::MultipartWriter;
+use pinfold_client::progress::Progress;
+use pinfold_client::{Client, Query};
+use pinfold_cluster::backup::{FailedPin, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
+use std::collections::{HashMap, HashSet};
+use std::io::{self, Read, Write as _};
+
+/// Bytes of small pins that are sent together.
+const BATCH: usize = 8 << 20;
+/// The maximum size of a response, which may have a message for each pin.
+const MAX_ANSWER: u64 = 16 << 20;
+/// Maximum number of rejection messages kept for the report. All are printed as they arrive.
+const MAX_REASONS: usize = 100;
+
+/// The options of a request; see `PinRules`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct RestoreRules {
+    pub provisional: bool,
+    pub marks: bool,
+    pub requests: bool,
+    pub partial: bool,
+}
+
+struct QueuedPin {
+    cid: Cid,
+    line: Vec<u8>,
+    /// All of its archive, or the start of a large one.
+    content: Option<Vec<u8>>,
+}
+
+/// The results so far, by each pin's [`key`].
+#[derive(Default)]
+pub struct SentPins {
+    /// Pins whose archive has been stored and pinned.
+    pub stored: HashSet<u64>,
+    /// Pins stored provisionally, whose line of the list has yet to be sent.
+    provisional: HashSet<u64>,
+    /// Pins that the cluster refused.
+    pub rejected: HashSet<u64>,
+    pub reasons: HashMap<u64, String>,
+    pub total: PinsReport,
+}
+
+pub struct PinSender<'a> {
+    client: &'a Client,
+    progress: Progress,
+    rules: RestoreRules,
+    waiting: Vec<QueuedPin>,
+    bytes: usize,
+    pub sent: SentPins,
+}
+
+impl<'a> PinSender<'a> {
+    pub fn new(client: &'a Client, progress: Progress) -> PinSender<'a> {
+        PinSender {
+            client,
+            progress,
+            rules: RestoreRules::default(),
+            waiting: Vec::new(),
+            bytes: 0,
+            sent: SentPins::default(),
+        }
+    }
+
+    pub fn push(
+        &mut self,
+        rules: RestoreRules,
+        cid: Cid,
+        line: Vec<u8>,
+        mut archive: Option<&mut dyn Read>,
+    ) -> Outcome {
+        let mut content = None;
+        if let Some(archive) = &mut archive {
+            Read::take(archive, SMALL as u64 + 1)
+                .read_to_end(content.insert(Vec::new()))
+                .context("reading the backup")?;
+        }
+        let size = content.as_ref().map_or(0, Vec::len);
+        if size > SMALL || rules != self.rules {
+            self.flush()?;
+        }
+        self.rules = rules;
+        self.bytes += line.len() + size;
+        self.waiting.push(QueuedPin { cid, line, content });
+        match archive.filter(|_| size > SMALL) {
+            Some(rest) => self.send(rest),
+            None if self.bytes >= BATCH || self.waiting.len() >= MAX_PINS => self.flush(),
+            None => Ok(()),
+        }
+    }
+
+    pub fn flush(&mut self) -> Outcome {
+        if self.waiting.is_empty() {
+            return Ok(());
+        }
+        self.send(&mut io::empty())
+    }
+
+    /// Names a pin whose archive lacks blocks, if it does.
+    pub fn tell_missing(&self, pin: &Cid, blocks: usize) -> io::Result<()> {
+        match blocks {
+            0 => Ok(()),
+            _ => self.report_missing(
+                pin,
+                &format!("at least {}, which its archive lacks", counted(blocks, "block")),
+            ),
+        }
+    }
+
+    fn report_missing(&self, pin: &Cid, why: &str) -> io::Result<()> {
+        self.progress.print(|| writeln!(io::stderr(), "not restored: {pin}: {}", plain(why)))
+    }
+
+    /// Call it after the last [`PinSender::flush`].
+    pub fn finish(mut self) -> SentPins {
+        self.sent.stored.extend(std::mem::take(&mut self.sent.provisional));
+        self.sent
+    }
+
+    /// Sends the queued pins. `rest` continues the last archive.
+    fn send(&mut self, rest: &mut dyn Read) -> Outcome {
+        let pins = std::mem::take(&mut self.waiting);
+        self.bytes = 0;
+        let mut query = Query::default();
+        // As `pin add` does: an existing pin keeps the options that its line omits, but not its expiry.
+        query.add("expire-in", "");
+        query.switch("keep", true);
+        query.switch("provisional", self.rules.provisional);
+        query.switch("marks", self.rules.marks);
+        query.switch("requests", self.rules.requests);
+        query.switch("partial", self.rules.partial);
+        let (mut form, upload) = MultipartWriter::start(self.progress.counter())?;
+        let client = self.client;
+        let answer = std::thread::scope(|scope| {
+            let sending = scope
+                .spawn(move || client.upload(&query.on("/restore/pins"), upload)?.read_whole(MAX_ANSWER));
+            let written = write(&mut form, &pins, rest);
+            form.end(written);
+            sending.join()
+        });
+        let answer = answer.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        let report = serde_json::from_slice(&answer)
+            .map_err(|e| Failure::Transport(format!("unexpected answer to POST /restore/pins: {e}")))?;
+        self.record(&pins, report)
+    }
+
+    fn record(&mut self, pins: &[QueuedPin], report: PinsReport) -> Outcome {
+        let failed: HashMap<usize, &FailedPin> =
+            report.failed.iter().map(|failed| (failed.index, failed)).collect();
+        for (index, pin) in pins.iter().enumerate() {
+            let key = key(&pin.cid);
+            let Some(FailedPin { error, .. }) = failed.get(&index) else {
+                let done =
+                    if self.rules.provisional { &mut self.sent.provisional } else { &mut self.sent.stored };
+                done.extend(pin.content.is_some().then_some(key));
+                continue;
+            };
+            self.report_missing(&pin.cid, error.message())?;
+            let sent = &mut self.sent;
+            // A board of an earlier release takes nothing of a damaged archive.
+            if error.kind() == Kind::Corrupt {
+                continue;
+            }
+            sent.rejected.insert(key);
+            if sent.reasons.len() < MAX_REASONS {
+                sent.reasons.insert(key, error.message().to_owned());
+            }
+        }
+        if !self.rules.provisional {
+            let sent = &mut self.sent;
+            sent.total.added += report.added;
+            sent.total.changed += report.changed;
+            sent.total.unchanged += report.unchanged;
+            sent.total.unmarked += report.unmarked;
+        }
+        Ok(())
+    }
+}
+
+fn write(form: &mut MultipartWriter, pins: &[QueuedPin], rest: &mut dyn Read) -> io::Result<()> {
+    for pin in pins {
+        form.part(PIN_PART.as_bytes(), "application/json", None)?;
+        form.write(&pin.line)?;
+        if let Some(content) = &pin.content {
+            form.part(CONTENT_PART.as_bytes(), "application/vnd.ipld.car", None)?;
+            form.content(&content[..])?;
+        }
+    }
+    form.content(rest)
+}
