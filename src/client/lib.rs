@@ -5,6 +5,7 @@
 //! | [`hosts`], [`saved_login`], [`own`] | where the API is: by flag, by login, or by a folder on this machine |
 //! | [`stream`], [`form`] | responses and uploads of any size |
 //! | [`older_boards`] | boards that lack a route |
+//! | [`upgrade_order`] | when the cluster can spare the local peer |
 //! | [`failure`], [`program_name`] | error messages and exit codes, under each of the executable's names |
 //! | [`output`], [`progress`], [`job`] | results; progress on a terminal, or for the peer that runs the command |
 //!
@@ -32,6 +33,7 @@ pub mod program_name;
 pub mod progress;
 pub mod saved_login;
 pub mod stream;
+pub mod upgrade_order;
 
 use crate::failure::{Failure, Outcome};
 use crate::program_name::ProgramName;

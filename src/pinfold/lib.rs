@@ -6,7 +6,6 @@
 //! | [`cli`] | commands, flags, help, output, the HTTP client |
 //! | [`daemon`] | wiring, startup and shutdown, signals, systemd, offline commands |
 //! | [`doctor`], [`check`] | what a peer needs; whether its data is what was written |
-//! | [`card`] | the role `pinfold-card` |
 //! | [`compat`] | support for the boards, data and backups of older releases |
 //!
 //! # Invariants
@@ -20,7 +19,6 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-pub mod card;
 pub mod check;
 pub mod cli;
 mod compat;

@@ -18,8 +18,8 @@ fn main() -> ExitCode {
     if pinfold_thumbnail::child::is_invoked() {
         return pinfold_thumbnail::child::main();
     }
-    if pinfold::card::is_invoked() {
-        return ExitCode::from(pinfold::card::main());
+    if pinfold_card::is_invoked() {
+        return ExitCode::from(pinfold_card::main());
     }
     let code = match pinfold::cli::understand(std::env::args_os()) {
         Err(code) => code,

@@ -4,13 +4,15 @@
 use super::commands;
 use super::private_output;
 use super::questions::{must_agree, yes};
-use crate::daemon::{self, ImportOutcome, ImportOverrides, UpgradeClearance, UpgradeOutcome};
+use crate::daemon::{self, ImportOutcome, ImportOverrides, UpgradeOutcome};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::duration;
 use pinfold_base::log::plain;
 use pinfold_base::text::counted;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::output::Encoding;
+use pinfold_client::upgrade_order;
+use pinfold_client::upgrade_order::UpgradeClearance;
 use pinfold_config::PeerFolder;
 use pinfold_state::Pin;
 use serde_json::json;
@@ -255,7 +257,7 @@ pub(super) fn upgrade(folder: &PeerFolder, agreed: bool, encoding: Encoding) -> 
 /// `state upgrade --turn`.
 pub(super) fn await_turn(folder: &PeerFolder, limit: &str, encoding: Encoding) -> Outcome {
     let limit = duration(limit).map_err(|e| Failure::argument("parsing turn", e))?;
-    let turn = daemon::await_turn(folder, limit, &mut |why| {
+    let turn = upgrade_order::await_turn(folder, limit, &mut |why| {
         let _ = writeln!(std::io::stderr(), "waiting until the others can do without this peer: {why}");
     })?;
     let (turn, text) = match turn {

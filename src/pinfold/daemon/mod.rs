@@ -36,7 +36,6 @@ pub(crate) mod run;
 mod scrub;
 pub(crate) mod signals;
 mod switch;
-mod upgrade_order;
 mod watchdog;
 mod witness;
 
@@ -50,7 +49,6 @@ pub use recover::{
     inspect_survivor, majority_of, state_recover, RecoveryOutcome, RecoveryPlan, SurvivorReport,
 };
 pub use run::run;
-pub use upgrade_order::{await_turn, reason_to_stay, UpgradeClearance};
 
 use libp2p::Multiaddr;
 use pinfold_config::{PeerFolder, SwarmKey};

@@ -1,6 +1,6 @@
 //! What a restore on the set-up page has not brought back. It is kept until an admin has read it.
 
-use crate::card::paths::{self, CardPaths};
+use crate::paths::{self, CardPaths};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::Result;
 

@@ -1,9 +1,9 @@
 //! The board's peer, through its unit, its commands and its API. It may be a newer release than this program,
 //! so its files are only ever changed by its own commands.
 
-use crate::card::paths::{self, CardPaths};
-use crate::card::programs::{self, systemctl};
-use crate::card::web;
+use crate::paths::{self, CardPaths};
+use crate::programs::{self, systemctl};
+use crate::web;
 use hyper::Method;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::lookup;

@@ -1,8 +1,8 @@
 //! pinfold-says.txt on the boot partition, for an owner who cannot reach the page.
 
-use crate::card::board::{Board, Job, JobState};
-use crate::card::stage::SetupStage;
-use crate::card::{network, programs};
+use crate::board::{Board, Job, JobState};
+use crate::stage::SetupStage;
+use crate::{network, programs};
 use pinfold_base::error::Result;
 use std::net::Ipv4Addr;
 use std::process::Command;

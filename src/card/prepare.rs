@@ -1,10 +1,10 @@
 //! Early in each boot, before the network and the peer start: turns the boot partition's files into files
 //! under /run.
 
-use crate::card::paths::{self, CardPaths};
-use crate::card::settings::CardSettings;
-use crate::card::stage::SetupStage;
-use crate::card::{network, peer, programs};
+use crate::paths::{self, CardPaths};
+use crate::settings::CardSettings;
+use crate::stage::SetupStage;
+use crate::{network, peer, programs};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::lookup;
@@ -88,7 +88,7 @@ fn reset(places: &CardPaths) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::card::settings::tests::of;
+    use crate::settings::tests::of;
     use std::os::unix::fs::symlink;
 
     #[test]

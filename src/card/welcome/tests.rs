@@ -1,7 +1,7 @@
 //! The guards of the set-up page. Every request here is refused before it could change this machine.
 
 use super::*;
-use crate::card::paths::CardPaths;
+use crate::paths::CardPaths;
 use pinfold_api::http::server::Server;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -20,7 +20,7 @@ impl Page {
         let (_dir, places) = CardPaths::temporary();
         std::fs::write(places.boot().join("pinfold.txt"), settings).expect("written");
         let board = Board::new(places);
-        let server = crate::card::board::listen("/ip4/127.0.0.1/tcp/0".into(), SetupApi::new(board.clone()));
+        let server = crate::board::listen("/ip4/127.0.0.1/tcp/0".into(), SetupApi::new(board.clone()));
         Page { _dir, board, server: server.expect("a port") }
     }
 

@@ -19,6 +19,8 @@
 //! It must never: let anyone set up a board that is set up, erase content that nobody asked it to erase, or
 //! depend on a step that a power cut could leave half done.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 mod backup_disk;
 mod backup_search;
 mod board;

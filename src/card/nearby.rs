@@ -3,8 +3,8 @@
 //! A card answers `pinfold.local` only while no cluster on its network has that name. Announcements are only
 //! hints, and only addresses on the board's own link are queried.
 
-use crate::card::web;
-use crate::card::welcome::{SetupState, PORT};
+use crate::web;
+use crate::welcome::{SetupState, PORT};
 use hyper::Method;
 use mdns_sd::ServiceEvent;
 use parking_lot::Mutex;

@@ -1,9 +1,9 @@
 //! Port 80. A new board shows its set-up page here, to anyone on its network; after that, it redirects to the
 //! peer's page.
 
-use crate::card::board::{Board, Job, JobState};
-use crate::card::stage::SetupStage;
-use crate::card::{nearby, peer, qr, restore, restore_choices, restore_report, settings, setup, web};
+use crate::board::{Board, Job, JobState};
+use crate::stage::SetupStage;
+use crate::{nearby, peer, qr, restore, restore_choices, restore_report, settings, setup, web};
 use async_trait::async_trait;
 use hyper::header::{HeaderMap, HeaderValue, CACHE_CONTROL, HOST, LOCATION};
 use hyper::{Method, StatusCode};

@@ -1,12 +1,12 @@
 //! The socket behind the peer's `/machine`. Only root and the peer can open it, and the peer lets only admins
 //! through.
 
-use crate::card::backup_disk::{self, BackupDiskOffer, BackupDiskState};
-use crate::card::board::{Board, Job};
-use crate::card::disks::{self, ContentLocation, Disk};
-use crate::card::nearby::{self, NearbyBoards, NewBoard};
-use crate::card::updates::{self, UpdateSource};
-use crate::card::{devices, paths, restore_report, settings, setup, web};
+use crate::backup_disk::{self, BackupDiskOffer, BackupDiskState};
+use crate::board::{Board, Job};
+use crate::disks::{self, ContentLocation, Disk};
+use crate::nearby::{self, NearbyBoards, NewBoard};
+use crate::updates::{self, UpdateSource};
+use crate::{devices, paths, restore_report, settings, setup, web};
 use async_trait::async_trait;
 use hyper::StatusCode;
 use pinfold_api::http::{Request, Response, Service};

@@ -1,6 +1,6 @@
 //! How far the board is set up. It is written before a step that must be finished after a power cut.
 
-use crate::card::paths::CardPaths;
+use crate::paths::CardPaths;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};

@@ -1,12 +1,12 @@
 //! The USB disk that takes the scheduled backups. The card knows it by the UUID of its file system, so a disk
 //! that no admin has chosen never gets the cluster's files, whatever its label.
 
-use crate::card::board::Board;
-use crate::card::devices::{self, Device};
-use crate::card::disk_watch::{self, DiskLock};
-use crate::card::disks::{self, Disk};
-use crate::card::paths::{self, CardPaths};
-use crate::card::programs;
+use crate::board::Board;
+use crate::devices::{self, Device};
+use crate::disk_watch::{self, DiskLock};
+use crate::disks::{self, Disk};
+use crate::paths::{self, CardPaths};
+use crate::programs;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::lookup;

@@ -1,13 +1,13 @@
 //! The running service: what it knows of the board, and the one job that it does at a time.
 
-use crate::card::control::ControlApi;
-use crate::card::disk_watch::{self, DiskWatch};
-use crate::card::nearby::NearbyBoards;
-use crate::card::paths::{self, CardPaths};
-use crate::card::programs::systemctl;
-use crate::card::settings::CardSettings;
-use crate::card::welcome::SetupApi;
-use crate::card::{network, setup, status_file};
+use crate::control::ControlApi;
+use crate::disk_watch::{self, DiskWatch};
+use crate::nearby::NearbyBoards;
+use crate::paths::{self, CardPaths};
+use crate::programs::systemctl;
+use crate::settings::CardSettings;
+use crate::welcome::SetupApi;
+use crate::{network, setup, status_file};
 use parking_lot::Mutex;
 use pinfold_api::http::server::{Server, ServerConfig, ServerLimits};
 use pinfold_api::http::Service;
@@ -177,7 +177,7 @@ pub fn serve(places: CardPaths) -> Result<()> {
     given.context("giving the socket to the peer")?;
     // Not on IPv6, where a home network's addresses are reachable from the Internet.
     let _welcome =
-        listen(format!("/ip4/0.0.0.0/tcp/{}", crate::card::welcome::PORT), SetupApi::new(board.clone()))?;
+        listen(format!("/ip4/0.0.0.0/tcp/{}", crate::welcome::PORT), SetupApi::new(board.clone()))?;
     status_file::keep_current(&board)
 }
 

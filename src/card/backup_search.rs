@@ -1,9 +1,9 @@
 //! Finds the backups on a disk, wherever they were put. The search runs in a process of its own, which alone
 //! has the disk mounted, and which a damaged disk may crash or keep busy.
 
-use crate::card::devices::Device;
-use crate::card::paths::CardPaths;
-use crate::card::programs;
+use crate::devices::Device;
+use crate::paths::CardPaths;
+use crate::programs;
 use pinfold_backup::inventory::open_regular;
 use pinfold_backup::manifest::{
     read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest,

@@ -3,13 +3,13 @@
 //! Anyone on the network can start a restore, so it creates an account only if the backup has no admin. The
 //! peer stays closed to the network until an admin exists.
 
-use crate::card::board::Board;
-use crate::card::devices::{self, CONTENT_MOUNT};
-use crate::card::disks::{self, ContentLocation};
-use crate::card::paths::{self, CardPaths};
-use crate::card::restore_choices::{self, RestorableBackup, RestoreChoices};
-use crate::card::stage::SetupStage;
-use crate::card::{peer, programs, restore_report, setup};
+use crate::board::Board;
+use crate::devices::{self, CONTENT_MOUNT};
+use crate::disks::{self, ContentLocation};
+use crate::paths::{self, CardPaths};
+use crate::restore_choices::{self, RestorableBackup, RestoreChoices};
+use crate::stage::SetupStage;
+use crate::{peer, programs, restore_report, setup};
 use pinfold_backup::jobs::child::{JobCommand, JobOutput};
 use pinfold_backup::jobs::reports;
 use pinfold_base::error::{Context as _, Error, Kind, Result};

@@ -1,14 +1,14 @@
 //! Updates. The script `update` installs them into the system that is not running; the board then restarts
 //! when it is its turn.
 
-use crate::card::board::Board;
-use crate::card::paths::{self, CardPaths};
-use crate::card::{peer, programs};
-use crate::daemon::reason_to_stay;
+use crate::board::Board;
+use crate::paths::{self, CardPaths};
+use crate::{peer, programs};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::lookup::hint;
 use pinfold_base::types::{ConsensusHealth, IdResponse};
+use pinfold_client::upgrade_order::reason_to_stay;
 use serde::Deserialize;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
@@ -191,8 +191,10 @@ mod tests {
             std::fs::write(path, if file.contains("vmlinuz") { kernel } else { file.as_bytes() })
                 .expect("written");
         }
-        let script =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/image/system/usr/lib/pinfold-card/copy-kernel");
+        let script = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../packaging/image/system/usr/lib/pinfold-card/copy-kernel"
+        );
         programs::run(Command::new(script).arg(places.at("")).arg(places.boot().join("b")))
     }
 

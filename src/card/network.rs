@@ -1,8 +1,8 @@
 //! Generates the configuration of systemd-networkd and `wpa_supplicant`, and diagnoses Wi-Fi problems.
 
-use crate::card::paths::{self, CardPaths};
-use crate::card::programs;
-use crate::card::settings::CardSettings;
+use crate::paths::{self, CardPaths};
+use crate::programs;
+use crate::settings::CardSettings;
 use data_encoding::HEXLOWER;
 
 use pinfold_base::lookup::{self, hint};
@@ -118,7 +118,7 @@ fn wifi_failure(log: &str, has_password: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::card::settings::tests::of;
+    use crate::settings::tests::of;
 
     #[test]
     fn the_key_is_that_of_the_standards_example() {

@@ -3,7 +3,7 @@
 //!
 //! A picture is its width (two bytes, big endian), then a byte of brightness for each pixel, row by row.
 
-use crate::card::programs;
+use crate::programs;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use std::io::Read;
 use std::process::Command;

@@ -1,10 +1,10 @@
 //! Notices disks that come and go: mounts the backup disk, and searches each spare disk for backups once, so
 //! that it can sleep afterwards.
 
-use crate::card::backup_search::{self, DiskFindings};
-use crate::card::board::Board;
-use crate::card::devices::{self, Device};
-use crate::card::{backup_disk, disks};
+use crate::backup_search::{self, DiskFindings};
+use crate::board::Board;
+use crate::devices::{self, Device};
+use crate::{backup_disk, disks};
 use parking_lot::{Mutex, MutexGuard};
 use pinfold_base::error::{Context as _, Result};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

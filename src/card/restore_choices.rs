@@ -1,13 +1,13 @@
 //! What the set-up page can restore, and where to. Anyone on the network may read it, so it has no names from
 //! a backup.
 
-use crate::card::backup_search::{BackupFacts, FoundBackup};
-use crate::card::board::Board;
-use crate::card::devices::{self, Device, CONTENT_MOUNT};
-use crate::card::disks::{self, ContentLocation, Disk};
-use crate::card::paths::CardPaths;
-use crate::card::setup;
-use crate::card::stage::SetupStage;
+use crate::backup_search::{BackupFacts, FoundBackup};
+use crate::board::Board;
+use crate::devices::{self, Device, CONTENT_MOUNT};
+use crate::disks::{self, ContentLocation, Disk};
+use crate::paths::CardPaths;
+use crate::setup;
+use crate::stage::SetupStage;
 use pinfold_base::error::{Error, Result};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};

@@ -1,9 +1,9 @@
 //! The jobs that set a board up, and that reset or erase it.
 
-use crate::card::board::Board;
-use crate::card::paths::{self, CardPaths};
-use crate::card::stage::SetupStage;
-use crate::card::{backup_disk, disks, peer, programs, restore, restore_report, updates};
+use crate::board::Board;
+use crate::paths::{self, CardPaths};
+use crate::stage::SetupStage;
+use crate::{backup_disk, disks, peer, programs, restore, restore_report, updates};
 use hyper::Method;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{self, fold};

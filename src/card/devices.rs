@@ -1,6 +1,6 @@
 //! The block devices, as `lsblk` describes them. It asks udev, so listing them wakes no disk.
 
-use crate::card::programs;
+use crate::programs;
 use pinfold_base::error::{Error, Result};
 use serde::Deserialize;
 use std::process::Command;

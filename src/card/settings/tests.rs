@@ -1,7 +1,7 @@
 use super::*;
 use pinfold_config::JoinCredential;
 
-const SHIPPED: &str = include_str!("../../../../packaging/image/boot/pinfold.txt");
+const SHIPPED: &str = include_str!("../../../packaging/image/boot/pinfold.txt");
 const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB";
 
 pub fn a_token() -> String {

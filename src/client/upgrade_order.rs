@@ -6,9 +6,9 @@
 //! peer id order, which staggers the boards without any communication. With clock skew two boards may
 //! overlap; writes then wait until one is back, but nothing is lost.
 
+use crate::own;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{ConsensusHealth, MemberHealth};
-use pinfold_client::own;
 use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_state::store::lmdb::inspect;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

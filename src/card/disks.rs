@@ -1,11 +1,11 @@
 //! Disks other than the card, and moving the content to one.
 
-use crate::card::backup_search::DiskFindings;
-use crate::card::board::Board;
-use crate::card::devices::{self, Device, CONTENT_MOUNT};
-use crate::card::disk_watch;
-use crate::card::paths::{self, CardPaths};
-use crate::card::{peer, programs};
+use crate::backup_search::DiskFindings;
+use crate::board::Board;
+use crate::devices::{self, Device, CONTENT_MOUNT};
+use crate::disk_watch;
+use crate::paths::{self, CardPaths};
+use crate::{peer, programs};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
