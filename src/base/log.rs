@@ -66,7 +66,7 @@ const FACILITIES: &[Facility] = &[
     facility("ipfshttp", &["pinfold_ipfs", "pinfold_ipfs::kubo"]),
     facility("embedded", &["pinfold_ipfs::embedded", "pinfold_ipfs::removable"]),
     facility("bitswap", &["pinfold_ipfs::embedded::bitswap"]),
-    facility("public", &["pinfold_ipfs::public"]),
+    facility("public", &["pinfold_public"]),
     facility("monitor", &["pinfold_cluster::monitor", "pinfold_api::metrics"]),
     facility("notices", &["pinfold_cluster::notices"]),
     // A line for every scrape would write to the card all day.

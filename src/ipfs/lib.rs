@@ -1,7 +1,7 @@
 //! The IPFS node behind one trait: Kubo over HTTP ([`kubo`]) or the node inside this process ([`embedded`]);
 //! a witness has [none]. A peer's embedded node is [removable]: its disk may disappear and come back.
 //!
-//! [`public`] puts the embedded node on the public network.
+//! The crate `public` puts the embedded node on the public network.
 //!
 //! # Invariants
 //! The tracker, the API and the cluster see only [`Ipfs`]. Both implementations pass the same acceptance
@@ -10,18 +10,16 @@
 //!
 //! # Tasks
 //! The embedded node has a thread that writes blocks, and tasks for Bitswap, repair, garbage collection and
-//! watching its disk. A public node also searches and announces.
+//! watching its disk.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod car;
-mod compat;
 mod damage;
 pub mod embedded;
 pub mod ipld;
 pub mod kubo;
 pub mod none;
-pub mod public;
 pub mod removable;
 #[cfg(any(test, feature = "testing"))]
 pub mod scripted;

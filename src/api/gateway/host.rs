@@ -5,7 +5,7 @@ use super::path::dns_label;
 use cid::Cid;
 use hyper::header::{HeaderMap, HOST};
 use pinfold_base::error::{Error, Result};
-use pinfold_ipfs::public::names::is_domain;
+use pinfold_public::names::is_domain;
 
 /// Maximum length of a DNS label, in bytes.
 const MAX_LABEL: usize = 63;

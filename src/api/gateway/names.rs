@@ -15,7 +15,7 @@ use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::input::content::{exact_cid, from_label, ContentPath, ContentRoot};
 use pinfold_cluster::ResolvedPath;
-use pinfold_ipfs::public::{ipns, names};
+use pinfold_public::{ipns, names};
 use std::time::Duration;
 
 impl Gateway {

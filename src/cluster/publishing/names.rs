@@ -11,9 +11,9 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
-use pinfold_ipfs::public::ipns;
-use pinfold_ipfs::public::names::{canonical, NameTarget};
 use pinfold_net::rpc::Method;
+use pinfold_public::ipns;
+use pinfold_public::names::{canonical, NameTarget};
 use std::time::Duration;
 
 const MAX_DEPTH: usize = 32;

@@ -5,8 +5,8 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::types::PublicScope;
-use pinfold_ipfs::public::PublicRoot;
 use pinfold_ipfs::PinTask;
+use pinfold_public::PublicRoot;
 use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
 use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
 

@@ -8,7 +8,7 @@ use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{PublicScope, PublicStatus};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_config as config;
-use pinfold_ipfs::public::PublicNode;
+use pinfold_public::PublicNode;
 use pinfold_state::public::PublicChange;
 use pinfold_state::Command;
 use std::sync::Arc;

@@ -151,7 +151,7 @@ pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_r
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+
     use pinfold_cluster::{ImportSummary, RefusedLine};
 
     #[test]

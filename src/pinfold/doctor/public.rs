@@ -6,7 +6,7 @@ use pinfold_base::advice::own;
 use pinfold_base::types::{PublicScope, PublicStatus};
 use pinfold_client::own::OwnApi;
 use pinfold_config::{Config, IpfsSection};
-use pinfold_ipfs::public::Probe;
+use pinfold_public::Probe;
 
 pub(super) fn check(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let status = api.typed::<PublicStatus>(&Method::GET, "/public").ok();

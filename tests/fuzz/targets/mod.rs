@@ -90,6 +90,6 @@ pub const TARGETS: &[Target] = &[
     Target::new("ipld", content::ipld),
     Target::new("bitswap", pinfold_ipfs::embedded::bitswap::fuzz::messages).holding(2 << 20),
     Target::new("tar", crate::cli::get::fuzz::unpack).holding(2 << 20).up_to(8 << 10),
-    Target::new("strangers", pinfold_ipfs::public::fuzz::answers).holding(4 << 20),
+    Target::new("strangers", pinfold_public::fuzz::answers).holding(4 << 20),
     Target::new("kubo", content::kubo).holding(8 << 20),
 ];

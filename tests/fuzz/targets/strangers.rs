@@ -2,11 +2,11 @@
 //! rare codecs.
 
 use super::ipns::IpnsRecord;
-use crate::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
-use crate::unixfs::links_of;
-use crate::unixfs::proto::put_bytes;
 use libp2p::identity::Keypair;
 use pinfold_base::clock::Timestamp;
+use pinfold_ipfs::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
+use pinfold_ipfs::unixfs::links_of;
+use pinfold_ipfs::unixfs::proto::put_bytes;
 use std::time::Duration;
 use testkit::fuzz::Input;
 

@@ -5,7 +5,7 @@ use crate::support;
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
-use pinfold_ipfs::public::ipns::{self, IpnsRecord};
+use pinfold_public::ipns::{self, IpnsRecord};
 use serde_json::{json, Value};
 use std::sync::Arc;
 use std::time::Duration;

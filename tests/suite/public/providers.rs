@@ -8,7 +8,7 @@ use futures_rustls::rustls::{crypto::ring, ServerConfig};
 use libp2p::identity::Keypair;
 use libp2p::PeerId;
 use pinfold_base::runtime::spawn;
-use pinfold_ipfs::public::ipns;
+use pinfold_public::ipns;
 use serde_json::{json, Value};
 use simple_dns::rdata::{RData, TXT};
 use simple_dns::{Packet, ResourceRecord, CLASS};

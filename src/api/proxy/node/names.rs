@@ -14,7 +14,7 @@ use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
 use pinfold_cluster::Cluster;
 use pinfold_cluster::PublishingService;
-use pinfold_ipfs::public::ipns;
+use pinfold_public::ipns;
 use pinfold_state::public::{PublicChange, PublishedName, OWN_KEY};
 use serde_json::{json, Value};
 use std::time::Duration;

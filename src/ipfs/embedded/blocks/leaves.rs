@@ -45,7 +45,7 @@ impl Shared {
 impl BlockStore {
     /// Whether a block is here, and the index or its first bytes show a dag-pb node without links. Those
     /// bytes are not verified.
-    pub(crate) fn is_dag_pb_leaf(&self, cid: &Cid) -> bool {
+    pub fn is_dag_pb_leaf(&self, cid: &Cid) -> bool {
         let is_leaf = |entry: Entry| {
             self.shared.is_leaf(&entry) == Ok(true) || self.shared.looks_like_leaf(&entry.record)
         };

@@ -3,16 +3,16 @@
 //! libp2p-autonat tests an address only once, so it would notice neither a newly forwarded port nor a lost
 //! one.
 
-use crate::embedded::bitswap::wire::{read_body, read_length};
-use crate::public::routers::logged;
-use crate::public::PublicNode;
-use crate::unixfs::proto::{field, put_bytes, put_varint, FieldValue};
+use crate::routers::logged;
+use crate::PublicNode;
 use bytes::Bytes;
 use futures::{AsyncWriteExt as _, StreamExt as _};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
 use pinfold_base::runtime;
+use pinfold_ipfs::embedded::bitswap::wire::{read_body, read_length};
+use pinfold_ipfs::unixfs::proto::{field, put_bytes, put_varint, FieldValue};
 use pinfold_net::public::ip_of;
 use pinfold_net::Stream;
 use std::collections::HashSet;

@@ -3,14 +3,14 @@
 
 use super::catalogue::Catalogue;
 use super::PublicNode;
-use crate::embedded::bitswap::BlockSource;
-use crate::embedded::EmbeddedNode;
-use crate::unixfs::links_of;
 use bytes::Bytes;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
+use pinfold_ipfs::embedded::bitswap::BlockSource;
+use pinfold_ipfs::embedded::EmbeddedNode;
+use pinfold_ipfs::unixfs::links_of;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

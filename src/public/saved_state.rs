@@ -109,7 +109,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::public::announce::{position_of, Announcer, Journal};
+    use crate::announce::{position_of, Announcer, Journal};
     use std::collections::HashMap;
     use testkit::unreadable::while_unreadable;
 

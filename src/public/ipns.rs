@@ -1,8 +1,5 @@
 //! IPNS names and their signed records, as <https://specs.ipfs.tech/ipns/ipns-record/> defines them.
 
-use crate::ipld::{self, Value};
-use crate::unixfs::hash::DAG_CBOR;
-use crate::unixfs::proto::{self, field, put_bytes, put_number};
 use bytes::Bytes;
 use cid::multibase::Base;
 use cid::{Cid, Hash};
@@ -11,6 +8,9 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::{exact_cid, is_key, LIBP2P_KEY};
+use pinfold_ipfs::ipld::{self, Value};
+use pinfold_ipfs::unixfs::hash::DAG_CBOR;
+use pinfold_ipfs::unixfs::proto::{self, field, put_bytes, put_number};
 use std::time::Duration;
 
 pub const MEDIA: &str = "application/vnd.ipfs.ipns-record";

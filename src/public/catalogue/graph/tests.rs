@@ -1,6 +1,6 @@
 use super::*;
-use crate::unixfs::hash::{cid_of, RAW};
-use crate::unixfs::node::PbLink;
+use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use pinfold_ipfs::unixfs::node::PbLink;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::os::unix::fs::FileExt as _;

@@ -1,7 +1,7 @@
 //! Pending announcements: a few individual new keys, and the regions that have other unannounced keys.
 
 use super::keyspace::{region_of, Region, REGIONS};
-use crate::public::catalogue::ContentKey;
+use crate::catalogue::ContentKey;
 use pinfold_base::runtime::Backoff;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -129,7 +129,7 @@ impl State {
 }
 
 /// Times are in seconds since 1970.
-pub(in crate::public) struct Journal {
+pub(crate) struct Journal {
     file: PathBuf,
     /// `None` if the file is missing or its end is damaged, so that it must be rewritten. Locked during a
     /// write.

@@ -1,7 +1,7 @@
 //! NAT-PMP (RFC 6886) for IPv4 ports, and its successor PCP (RFC 6887) for pinholes in an IPv6 firewall.
 
 use super::PortMapping;
-use crate::public::dns::exchange;
+use crate::dns::exchange;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;

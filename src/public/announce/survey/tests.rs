@@ -1,6 +1,6 @@
 use super::*;
-use crate::public::announce::capacity::{DIALS_PER_ROUND, REQUESTS_PER_ROUND};
-use crate::public::announce::keyspace::region_of;
+use crate::announce::capacity::{DIALS_PER_ROUND, REQUESTS_PER_ROUND};
+use crate::announce::keyspace::region_of;
 use pinfold_base::runtime::block_on;
 use pinfold_net::public::DIALS_PER_QUERY;
 use std::cell::{Cell, RefCell};

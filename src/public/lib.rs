@@ -13,17 +13,20 @@
 //! | `upkeep`, `probe` | connections and the daily limit; tests of the configured services |
 //! | `saved_state`, `known_peers` | what survives a restart |
 //!
-//! The cluster decides what is public. This module must never send a CID that was not declared public, or
+//! The cluster decides what is public. This crate must never send a CID that was not declared public, or
 //! dial a local address because a stranger named it. See decision 32.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod announce;
 mod catalogue;
+mod compat;
 mod copies;
 mod dag_stream;
 mod dns;
 mod exposure;
 #[cfg(feature = "testing")]
-#[path = "../../../tests/fuzz/targets/strangers.rs"]
+#[path = "../../tests/fuzz/targets/strangers.rs"]
 pub mod fuzz;
 mod gateways;
 pub mod ipns;
@@ -41,8 +44,6 @@ pub use catalogue::{PublicRoot, ReviewProgress};
 pub use probe::Probe;
 pub use web::retry_after;
 
-use crate::embedded::bitswap::Bitswap;
-use crate::embedded::{EmbeddedNode, FetchPurpose, FetchSession, PublicSource, PROTOCOL_VERSION};
 use bytes::Bytes;
 use cid::Cid;
 use futures::FutureExt as _;
@@ -53,6 +54,8 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
 use pinfold_config::{EmbeddedSection, Identity};
+use pinfold_ipfs::embedded::bitswap::Bitswap;
+use pinfold_ipfs::embedded::{EmbeddedNode, FetchPurpose, FetchSession, PublicSource, PROTOCOL_VERSION};
 use pinfold_net::public::{ip_of, ConnectionLimiter, PublicHostState};
 use pinfold_net::{self as net, Host, HostConfig, HostKeys};
 use std::collections::HashSet;

@@ -11,16 +11,16 @@
 use super::counts::RefCounts;
 use super::run::{Row, RunFolder};
 use super::table::{SpillPolicy, Table};
-use crate::public::announce::{position_of, Position, MAX_KEY_BYTES};
-use crate::unixfs::hash::{inline_content, DAG_PB};
-use crate::unixfs::node::PbNode;
-use crate::unixfs::{links_of, may_link};
+use crate::announce::{position_of, Position, MAX_KEY_BYTES};
 use bytes::Bytes;
 use cid::Cid;
 use parking_lot::RwLock;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::PinMode;
 use pinfold_config::Provide;
+use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
+use pinfold_ipfs::unixfs::node::PbNode;
+use pinfold_ipfs::unixfs::{links_of, may_link};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -44,7 +44,7 @@ pub(super) trait Board {
     fn offer_announcement(&self, announcement: Announcement<'_>);
 }
 
-pub(in crate::public) struct Announcement<'a> {
+pub(crate) struct Announcement<'a> {
     pub multihash: &'a [u8],
     pub since: i64,
     pub is_root: bool,
@@ -65,7 +65,7 @@ impl<'a> Announcement<'a> {
 
 /// A key to announce.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::public) struct ContentKey {
+pub(crate) struct ContentKey {
     pub position: Position,
     pub multihash: Vec<u8>,
     /// It must not be sent once this node is no longer served.
@@ -126,7 +126,7 @@ impl LinkStack {
 
 /// The part of the graph that answers strangers and the announcer, on any thread.
 #[derive(Default)]
-pub(in crate::public) struct PublicBlocks {
+pub(crate) struct PublicBlocks {
     /// Secret, so that nobody can craft collisions. A key only locates rows; the full multihash is compared.
     keys: RandomState,
     shards: [Table; SHARDS],

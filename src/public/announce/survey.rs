@@ -25,7 +25,7 @@ const MAX_WAVES_PER_BATCH: usize = 24;
 const MAX_SERVERS: usize = 4_096;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::public) struct Server {
+pub(crate) struct Server {
     pub id: PeerId,
     pub addresses: Vec<Multiaddr>,
 }

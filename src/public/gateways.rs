@@ -3,14 +3,14 @@
 use super::dag_stream::DagStream;
 use super::routers::logged;
 use super::PublicNode;
-use crate::unixfs::hash;
-use crate::unixfs::node::MAX_BLOCK;
 use bytes::Bytes;
 use cid::Cid;
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed, Backoff};
+use pinfold_ipfs::unixfs::hash;
+use pinfold_ipfs::unixfs::node::MAX_BLOCK;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 

@@ -12,7 +12,6 @@ pub(super) use graph::{Announcement, ContentKey, PublicBlocks};
 
 use super::announce::Position;
 use super::PublicNode;
-use crate::PinTask;
 use bytes::Bytes;
 use cid::Cid;
 use graph::{Board, Graph, Link};
@@ -20,6 +19,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::Notify;
 use pinfold_config::Provide;
+use pinfold_ipfs::PinTask;
 use roaring::RoaringBitmap;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};

@@ -7,8 +7,6 @@
 use super::gateways::{url_of, Gateway};
 use super::routers::logged;
 use super::PublicNode;
-use crate::embedded::{bitswap, FetchPurpose, FetchSession};
-use crate::unixfs;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -19,6 +17,8 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::types::PinMode;
+use pinfold_ipfs::embedded::{bitswap, FetchPurpose, FetchSession};
+use pinfold_ipfs::unixfs;
 use pinfold_net::public::DhtResult;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 /// The first 64 bits of a key's or a server's place in the DHT. The distance between two positions is their
 /// XOR.
-pub(in crate::public) type Position = u64;
+pub(crate) type Position = u64;
 
 /// The first byte of a position. On a network of 10,000 servers, a region has about 40.
 pub(super) type Region = u8;
@@ -16,7 +16,7 @@ pub(super) const REGIONS: usize = 1 << Region::BITS;
 const CELL_BITS: u32 = 13;
 pub(super) const CELLS: usize = 1 << CELL_BITS;
 
-pub(in crate::public) fn position_of(key: &[u8]) -> Position {
+pub(crate) fn position_of(key: &[u8]) -> Position {
     Position::from_be_bytes(*Sha256::digest(key).first_chunk().expect("a digest has 32 bytes"))
 }
 

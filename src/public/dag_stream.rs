@@ -6,15 +6,15 @@
 //! block. Time that the board spends on its own disk is not held against the gateway.
 
 use super::web::{WebClient, WebResponse};
-use crate::car;
-use crate::embedded::blocks::{BlockStore, Durability};
-use crate::Block;
 use bytes::Bytes;
 use cid::Cid;
 use futures::channel::oneshot;
 use parking_lot::{Condvar, Mutex};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
+use pinfold_ipfs::car;
+use pinfold_ipfs::embedded::blocks::{BlockStore, Durability};
+use pinfold_ipfs::Block;
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::io::Read;

@@ -1,9 +1,9 @@
 //! The two messages of the DHT protocol that announcing needs.
 
 use super::survey::{Server, REPLICATION};
-use crate::unixfs::proto::{put_bytes, put_number, put_varint, FieldReader, FieldValue};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::Result;
+use pinfold_ipfs::unixfs::proto::{put_bytes, put_number, put_varint, FieldReader, FieldValue};
 
 const ADD_PROVIDER: u64 = 2;
 const FIND_NODE: u64 = 4;
@@ -42,7 +42,7 @@ fn put_message(request: &mut Vec<u8>, kind: u64, fields: &[(u64, &[u8])]) {
 }
 
 /// The servers in an answer to `FIND_NODE`, or `None` for another message. Skips invalid ids and addresses.
-pub(in crate::public) fn closer_servers(message: &[u8]) -> Result<Option<Vec<Server>>> {
+pub(crate) fn closer_servers(message: &[u8]) -> Result<Option<Vec<Server>>> {
     let (mut fields, mut servers, mut is_answer) = (FieldReader::new(message), Vec::new(), false);
     while let Some(field) = fields.next()? {
         match field {

@@ -2,9 +2,9 @@
 //! to the public network.
 
 use super::PublicNode;
-use crate::PinTask;
 use parking_lot::Mutex;
 use pinfold_base::runtime::{self, Backoff, Notify};
+use pinfold_ipfs::PinTask;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,4 @@
 //! Reads `public/announced` as releases up to 0.22 wrote it.
-//!
-//! The block index of releases before 0.20 is read and migrated by `legacy.rs` and `migrate.rs` in
-//! `embedded/blocks`. They need the store's writer and index, which are private to that module.
 
 use pinfold_state::store::record;
 use serde::Deserialize;

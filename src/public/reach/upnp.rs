@@ -3,7 +3,7 @@
 
 use super::header_case::HeaderCase;
 use super::PortMapping;
-use crate::public::web::send;
+use crate::web::send;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::web;
