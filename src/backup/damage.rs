@@ -5,7 +5,7 @@ use super::records::{records, LocatedRecord};
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::log::plain;
-use pinfold_cluster::files::SavedContent;
+use pinfold_files::SavedContent;
 use pinfold_ipfs::car::CompletenessCheck;
 use pinfold_state::tree::Entry;
 use pinfold_state::PinMode;

@@ -53,8 +53,8 @@ const fn facility(name: &'static str, modules: &'static [&'static str]) -> Facil
 /// ipfs-cluster's facilities, those of its libraries, and ours. The longest matching module prefix wins.
 const FACILITIES: &[Facility] = &[
     facility("service", &["pinfold", "pinfold_api::http"]),
-    facility("cluster", &["pinfold_cluster"]),
-    facility("accounts", &["pinfold_cluster::accounts"]),
+    facility("cluster", &["pinfold_cluster", "pinfold_files", "pinfold_peer"]),
+    facility("accounts", &["pinfold_cluster::accounts", "pinfold_peer::accounts"]),
     facility("restapi", &["pinfold_api", "pinfold_api::rest"]),
     facility("restapilog", &[]),
     facility("pinsvcapi", &["pinfold_api::pinning"]),
@@ -67,7 +67,7 @@ const FACILITIES: &[Facility] = &[
     facility("embedded", &["pinfold_ipfs::embedded", "pinfold_ipfs::removable"]),
     facility("bitswap", &["pinfold_ipfs::embedded::bitswap"]),
     facility("public", &["pinfold_public"]),
-    facility("monitor", &["pinfold_cluster::monitor", "pinfold_api::metrics"]),
+    facility("monitor", &["pinfold_peer::monitor", "pinfold_api::metrics"]),
     facility("notices", &["pinfold_cluster::notices"]),
     // A line for every scrape would write to the card all day.
     Facility { name: "metricslog", level: LevelFilter::Warn, modules: &[] },
@@ -82,7 +82,7 @@ const FACILITIES: &[Facility] = &[
     facility("config", &["pinfold_config"]),
     facility("shardingdags", &[]),
     facility("singledags", &[]),
-    facility("adder", &["pinfold_cluster::files::uploads::add", "pinfold_ipfs::unixfs"]),
+    facility("adder", &["pinfold_files::uploads::add", "pinfold_ipfs::unixfs"]),
     facility("optracker", &[]),
     facility("pstoremgr", &[]),
     facility("allocator", &["pinfold_allocator"]),

@@ -3,11 +3,11 @@
 //! A [`Subscription`] reads at its own pace and never blocks the peer. Notices are collected only while there
 //! is a subscriber, and for a short time afterwards, so that a client that reconnects finds them.
 
-use crate::local::LocalPeer;
 use event_listener::Event as Wakeup;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_peer::local::LocalPeer;
 pub use pinfold_raft::journal::LogPosition;
 use pinfold_raft::journal::{ExpiredPins, MissedChanges};
 use pinfold_state::Event as StateEvent;

@@ -1,19 +1,14 @@
-//! What a pinfold cluster does, as services: pins, files, placement, membership, accounts and publishing.
+//! What a pinfold cluster does, as services: membership, accounts, health and publishing, on top of the
+//! pins of [`pinfold_peer`] and the tree of [`pinfold_files`].
 //!
 //! A service decides (with the allocator), proposes (to Raft), asks the other peers (by RPC) and merges their
 //! answers in bounded memory. [`Cluster`] starts the services and hands them to the APIs and the daemon.
 //!
 //! | service | owns |
 //! |---|---|
-//! | [`LocalPeer`] | this peer's parts and settings; local reads |
-//! | [`MetricsService`] | the members' last metrics |
 //! | [`NameService`] | this board's page, and its turn at answering the cluster's name |
 //! | [`RecoveryService`] | the members that a recovery has given up |
 //! | `SecretService` | secrets on their way into the vaults |
-//! | [`PublicNetwork`] | this board's public node, and cached names |
-//! | [`PlacementService`] | failover, drain, rebalance, the guard, the scrub and leftovers |
-//! | `PinService` | changes of pins under way |
-//! | [`FileService`] | uploads, WebDAV locks and thumbnails |
 //! | [`AccountService`] | changes of users and tokens |
 //! | [`MembershipService`] | removals under way |
 //! | [`BackupJobService`] | this board's running backup or restore |
@@ -35,115 +30,78 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod accounts;
-mod audit;
 pub mod backup;
 pub mod backup_jobs;
 mod compat;
 mod events;
-pub mod files;
 #[cfg(feature = "testing")]
 #[path = "../../tests/fuzz/targets/calls.rs"]
 pub mod fuzz;
 mod health;
-mod local;
 mod membership;
-mod metrics;
-pub mod monitor;
 mod naming;
 pub mod notices;
-mod pins;
-mod placement;
-mod principal;
+mod peer_view;
 mod publishing;
 mod recovery;
-mod rpc;
-mod settings;
 #[cfg(test)]
 mod tests;
-mod timers;
 
 pub use accounts::named_tokens::NewToken;
 pub use accounts::users::{AccountService, FolderDisposal};
-pub use audit::AuditLog;
 pub use backup::BackupService;
 pub use backup_jobs::BackupJobService;
 pub use events::{
     ClusterEvent, EventService, LogPosition, Subscription, SubscriptionStart, MAX_SUBSCRIPTIONS,
 };
-pub use files::pins::bulk::{ImportSummary, PlannedPin, RefusedLine};
-pub use files::uploads::add::{
-    AddOptions, AddPart, PartKind, PreservedAttributes, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES,
-};
-pub use files::FileService;
 pub use health::at_risk::{FileAtRisk, RiskFilter};
 pub use health::content::{ContentHealth, NamedPinTally, PinTally, UnfetchedPins};
 pub use health::overview::{names, roughly, Overview, Problem, ProblemKind};
 pub use health::vitals::{BoardJob, BoardJobKind, BoardVitals, DiskSpace, NetworkTraffic, VitalsHistory};
 pub use health::HealthService;
-pub use local::{LocalPeer, TreeTotals};
 pub use membership::joining::{join, JoinReply, JoinRequest};
 pub use membership::trust::{GuestReply, GuestRequest, JoinHandler};
 pub use membership::witness::join as join_as_witness;
 pub use membership::zones::parse_zone;
 pub use membership::{content_key, founding, MembershipService};
-pub use metrics::{Informer, MetricSource, MetricsService, NotReady};
 pub use naming::{NameService, OpenPage, PageEndpoint};
+pub use pinfold_files::pins::bulk::{ImportSummary, PlannedPin, RefusedLine};
+pub use pinfold_files::uploads::add::{
+    AddOptions, AddPart, PartKind, PreservedAttributes, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES,
+};
+pub use pinfold_files::FileService;
+pub use pinfold_peer::audit::AuditLog;
+pub use pinfold_peer::local::TreeTotals;
+pub use pinfold_peer::metrics::{Informer, MetricSource, MetricsService, NotReady};
+pub use pinfold_peer::pins::health::PinHealth;
+pub use pinfold_peer::pins::options::{KeptOptions, PinOptions};
+pub use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
+pub use pinfold_peer::pins::unfetched::{PinPast, UnfetchedReason};
 pub use pinfold_raft::journal::ExpiredPins;
-pub use pins::health::PinHealth;
-pub use pins::options::{KeptOptions, PinOptions};
-pub use pins::summary::{ReplicaSummary, RequestStatus};
-pub use pins::unfetched::{PinPast, UnfetchedReason};
 
-pub use placement::copies::MemberStore;
-pub use placement::leftovers::{
+pub use peer_view::PeerView;
+pub use pinfold_peer::network::{PublicNetwork, ResolvedPath};
+pub use pinfold_peer::placement::copies::MemberStore;
+pub use pinfold_peer::placement::leftovers::{
     record_inherited_pins, BoardLeftovers, FormerCluster, Leftover, LeftoverList,
 };
-pub use placement::repin::{MoveProgress, PeerShare};
-pub use placement::scrub::{BoardScrub, ScrubStatus};
-pub use placement::PlacementService;
-pub use principal::Principal;
-pub use publishing::{pinning_service, PublicNetwork, PublishingService, ResolvedPath};
+pub use pinfold_peer::placement::repin::{MoveProgress, PeerShare};
+pub use pinfold_peer::placement::scrub::{BoardScrub, ScrubStatus};
+pub use pinfold_peer::placement::PlacementService;
+pub use pinfold_peer::principal::Principal;
+pub use pinfold_peer::settings::ClusterSettings;
+pub use pinfold_peer::{monitor, ClusterParts, RPC_PROTOCOL};
+pub use publishing::{pinning_service, PublishingService};
 pub use recovery::{FormerMembers, RecoveryService, RecoveryStatus};
-pub use settings::ClusterSettings;
 
 use accounts::secrets::SecretService;
-use accounts::Accounts;
-use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
-use pinfold_base::worker::Workers;
 use pinfold_ipfs::Ipfs;
-use pinfold_net::rpc::Rpc;
-use pinfold_raft::Consensus;
-use pinfold_state::store::StateStore;
-use pinfold_tracker::Tracker;
-use pins::PinService;
+use pinfold_peer::local::LocalPeer;
+use pinfold_peer::pins::PinService;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a peer may take to answer a call before it counts as unreachable.
-const PEER_TIMEOUT: Duration = Duration::from_secs(15);
-/// The RPC protocol between peers, as `GET /id` reports it.
-pub const RPC_PROTOCOL: &str = pinfold_net::rpc::PROTOCOL;
-
-/// Everything a [`Cluster`] works with.
-pub struct ClusterParts {
-    pub me: PeerId,
-    pub name: String,
-    /// Calls to the other peers.
-    pub rpc: Rpc,
-    pub consensus: Consensus,
-    /// The replicated state, for reading.
-    pub state: Arc<dyn StateStore>,
-    pub accounts: Arc<Accounts>,
-    pub tracker: Tracker,
-    /// This peer's IPFS node.
-    pub ipfs: Arc<dyn Ipfs>,
-    pub settings: ClusterSettings,
-    /// The background jobs that run already; the services add theirs.
-    pub workers: Workers,
-}
 
 /// The running services of this peer; clone is cheap.
 #[derive(Clone)]
@@ -250,8 +208,8 @@ impl Cluster {
         self.0.publishing.close_node().await;
     }
 
-    pub fn local(&self) -> &Arc<LocalPeer> {
-        &self.0.local
+    pub fn local(&self) -> PeerView<'_> {
+        PeerView(&self.0.local)
     }
 
     pub fn metrics(&self) -> &Arc<MetricsService> {
@@ -288,7 +246,7 @@ impl Cluster {
     }
 
     pub fn audit(&self) -> AuditLog<'_> {
-        AuditLog(&self.0.local)
+        AuditLog::of(&self.0.local)
     }
 
     pub fn membership(&self) -> &Arc<MembershipService> {

@@ -23,7 +23,7 @@ fn one_copy() -> PinOptions {
 fn a_pin_is_allocated_and_held_until_it_is_unpinned() {
     let Fixture { cluster, ipfs, .. } = &Fixture::start();
     let pin = block_on(cluster.pins().pin(cid(1), one_copy())).unwrap();
-    assert_eq!(pin.allocations, [cluster.local().me()]);
+    assert_eq!(pin.allocations, [cluster.0.local.me()]);
     until("it is held", || {
         matches!(block_on(cluster.pins().holding(&cid(1))), Ok(Some((_, PinHealth::Held))))
     });
@@ -40,15 +40,15 @@ fn only_the_pin_that_has_expired_is_removed() {
         let expire_at = Some(Timestamp::now().plus(Duration::from_secs(seconds)));
         block_on(cluster.pins().pin(cid(n), PinOptions { expire_at, ..one_copy() })).unwrap();
     }
-    until("the first has expired", || cluster.local().find(&cid(1)).unwrap().is_none());
-    assert!(cluster.local().find(&cid(2)).unwrap().is_some());
+    until("the first has expired", || cluster.0.local.find(&cid(1)).unwrap().is_none());
+    assert!(cluster.0.local.find(&cid(2)).unwrap().is_some());
 }
 
 #[test]
 fn a_drained_peer_is_no_candidate() {
     let Fixture { cluster, .. } = &Fixture::start();
     let drain = |undo| {
-        let progress = cluster.placement().drain(cluster.local().me(), undo).unwrap();
+        let progress = cluster.placement().drain(cluster.0.local.me(), undo).unwrap();
         block_on(progress.try_collect::<Vec<_>>()).unwrap();
     };
     drain(false);
@@ -102,7 +102,7 @@ fn a_board_that_cannot_become_public_stays_private() {
 fn a_worker_fails_while_the_node_is_down_and_recovers() {
     let Fixture { cluster, ipfs, .. } = &Fixture::start();
     let informer = || {
-        let all = cluster.local().workers().statuses();
+        let all = cluster.0.local.workers().statuses();
         all.into_iter().find(|worker| worker.name == "informer-disk").unwrap()
     };
     ipfs.script().down = true;

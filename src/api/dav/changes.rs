@@ -11,7 +11,7 @@ use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::types::Shortfall;
-use pinfold_cluster::files::{LockRequest, Locks, OnConflict, PlacedEntry};
+use pinfold_files::{LockRequest, Locks, OnConflict, PlacedEntry};
 use pinfold_ipfs::unixfs::{Attributes, ImportSettings};
 use pinfold_state::tree::{EntrySetting, Folder};
 use std::sync::OnceLock;

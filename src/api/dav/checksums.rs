@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::HeaderMap;
 use md5::Digest as _;
 use pinfold_base::error::{Error, Result};
-use pinfold_cluster::files::Checksums;
+use pinfold_files::Checksums;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA512};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -6,7 +6,7 @@ use crate::serving::conditions::{is_unmodified, judge};
 use crate::serving::entries::tag;
 use hyper::StatusCode;
 use pinfold_base::input::path::TreePath;
-use pinfold_cluster::files::{Lock, LockRequest, Locks};
+use pinfold_files::{Lock, LockRequest, Locks};
 use pinfold_state::tree::NodePath;
 
 /// One parenthesised list of an `If` header: all of its conditions must hold for its resource.

@@ -8,7 +8,7 @@ use hyper::header::HeaderValue;
 use hyper::StatusCode;
 use pinfold_base::error::Kind;
 use pinfold_base::input::path::TreePath;
-use pinfold_cluster::files::{Lock, LockRequest, Locks, OnConflict};
+use pinfold_files::{Lock, LockRequest, Locks, OnConflict};
 use pinfold_ipfs::unixfs::{Attributes, ImportSettings};
 use std::time::Duration;
 

@@ -30,7 +30,7 @@ use hyper::header::{HeaderName, HeaderValue};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::input::path::TreePath;
-use pinfold_cluster::files::Files;
+use pinfold_files::Files;
 
 const DRIVE: &str = "/dav";
 const METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK";

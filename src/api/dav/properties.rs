@@ -12,7 +12,7 @@ use hyper::StatusCode;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::{escaped, TreePath};
 use pinfold_base::input::raw;
-use pinfold_cluster::files::{Checksums, Lock, LockRequest};
+use pinfold_files::{Checksums, Lock, LockRequest};
 use pinfold_state::tree::{Entry, EntrySetting};
 use roxmltree::Node;
 use std::fmt::Write as _;

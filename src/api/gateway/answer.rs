@@ -24,7 +24,7 @@ use hyper::header::{self as names, HeaderMap, HeaderValue};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::{percent, raw};
-use pinfold_cluster::files::{Files, PictureOwner};
+use pinfold_files::{Files, PictureOwner};
 use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use std::sync::Arc;

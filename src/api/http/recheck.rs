@@ -6,7 +6,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use pinfold_base::error::{Error, Result};
-use pinfold_cluster::files::Files;
+use pinfold_files::Files;
 use pinfold_state::tree::Viewer;
 use std::pin::Pin;
 use std::task::{ready, Context, Poll};

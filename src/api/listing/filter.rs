@@ -2,8 +2,8 @@
 
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::login::composed;
-use pinfold_cluster::files::PinView;
 use pinfold_cluster::RequestStatus;
+use pinfold_files::PinView;
 use pinfold_state::tree::Viewer;
 use pinfold_state::Pin;
 use std::collections::BTreeMap;

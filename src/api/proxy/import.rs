@@ -20,7 +20,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_cluster::files::PinView;
+use pinfold_files::PinView;
 use pinfold_ipfs::car;
 use serde_json::Value;
 use smol::lock::RwLockReadGuardArc;

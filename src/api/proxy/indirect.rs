@@ -14,7 +14,7 @@ use futures::{StreamExt, TryStreamExt as _};
 use hyper::StatusCode;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
-use pinfold_cluster::files::Files;
+use pinfold_files::Files;
 use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
 use pinfold_state::{Pin, PinMode};
 use std::sync::Arc;

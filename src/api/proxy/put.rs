@@ -14,7 +14,7 @@ use hyper::header::{HeaderValue, CONTENT_TYPE};
 use hyper::{StatusCode, Uri};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content;
-use pinfold_cluster::files::PinView;
+use pinfold_files::PinView;
 use serde_json::Value;
 
 /// Longest line of the IPFS side's answer, bytes.

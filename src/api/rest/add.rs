@@ -17,8 +17,8 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue, CACHE_CONTROL, CONNECTIO
 use pinfold_base::error::{Error, Result};
 use pinfold_base::spill::Sorter;
 use pinfold_base::types::{json, AddedOutput, Shortfall};
-use pinfold_cluster::files::DagGap;
 use pinfold_cluster::{AddOptions, AddPart, PreservedAttributes};
+use pinfold_files::DagGap;
 use pinfold_ipfs::unixfs::hash::function;
 use pinfold_ipfs::unixfs::{Chunker, ImportSettings, Layout};
 use pinfold_state::PinMode;

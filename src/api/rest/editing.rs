@@ -9,9 +9,9 @@ use crate::serving::preview::picture_type;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::types::{FileStat, FolderAccess};
-use pinfold_cluster::files::SMALL_PICTURE;
-use pinfold_cluster::files::{Files, OnConflict, PlacedEntry, WriteTarget};
 use pinfold_cluster::AddOptions;
+use pinfold_files::SMALL_PICTURE;
+use pinfold_files::{Files, OnConflict, PlacedEntry, WriteTarget};
 use pinfold_state::tree::{EntrySetting, Folder, FolderForm, ReplicationFactors};
 use serde::{Deserialize, Deserializer};
 

@@ -32,7 +32,7 @@ use pinfold_base::input::raw;
 use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
 use pinfold_base::types::{FileAction, FileInfo, FileStat};
-use pinfold_cluster::files::{Files, PictureOwner, PinView};
+use pinfold_files::{Files, PictureOwner, PinView};
 use pinfold_state::tree::{Entry, Node, NodePath};
 use serde::Serialize;
 use std::collections::HashSet;

@@ -9,7 +9,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::login;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
-use pinfold_cluster::files::LinkOptions;
+use pinfold_files::LinkOptions;
 use serde::Deserialize;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use crate::http::routes::Route;
 use crate::http::Response;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::TreePath;
-use pinfold_cluster::files::LinkAccess;
+use pinfold_files::LinkAccess;
 
 impl Rest {
     /// Answers a call. A download ends when its caller may no longer read it.

@@ -26,7 +26,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{percent, raw};
 use pinfold_base::spill::Sorter;
-use pinfold_cluster::files::{LinkAccess, PictureOwner};
+use pinfold_files::{LinkAccess, PictureOwner};
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
 
 /// Listings need their style and the viewer. The policy also governs the page that a browser generates around

@@ -18,7 +18,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::humanize;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::percent;
-use pinfold_cluster::files::{DropBox, LinkAccess};
+use pinfold_files::{DropBox, LinkAccess};
 use ring::hmac;
 
 const COOKIE: &str = "pinfold-link";

@@ -12,7 +12,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
-use pinfold_cluster::files::Files;
+use pinfold_files::Files;
 use pinfold_ipfs::slow_disk;
 use pinfold_ipfs::unixfs::{hash, BlockGetter};
 use pinfold_state::tree::Node;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use pinfold_base::error::{Kind, Result};
-use pinfold_cluster::files::Files;
+use pinfold_files::Files;
 use pinfold_ipfs::car;
 use pinfold_ipfs::unixfs::{hash, may_link, BlockGetter, Node};
 use std::ops::Range;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cid::Cid;
 use hyper::header::{HeaderValue, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use pinfold_base::error::{Error, Result};
-use pinfold_cluster::files::{Files, PictureOwner, PictureSource, SMALL_PICTURE};
+use pinfold_files::{Files, PictureOwner, PictureSource, SMALL_PICTURE};
 use pinfold_ipfs::unixfs;
 use pinfold_thumbnail::{Failure, PictureInfo};
 use std::sync::Arc;

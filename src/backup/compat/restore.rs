@@ -4,7 +4,7 @@ use crate::restore::{post, post_file};
 use pinfold_base::error::Result;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::Client;
-use pinfold_cluster::files::{TreeReport, TreeRules};
+use pinfold_files::{TreeReport, TreeRules};
 use std::fs::File;
 use std::io::{self, Write as _};
 

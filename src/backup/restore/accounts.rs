@@ -10,7 +10,7 @@ use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::older_boards;
 use pinfold_client::Client;
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};
-use pinfold_cluster::files::TreeReport;
+use pinfold_files::TreeReport;
 use pinfold_state::tree::EntryId;
 
 const ROUTE: &str = "/restore/accounts";

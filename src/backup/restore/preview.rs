@@ -13,7 +13,7 @@ use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::job;
 use pinfold_client::output::{Encoding, Output};
 use pinfold_client::Client;
-use pinfold_cluster::files::TreeRules;
+use pinfold_files::TreeRules;
 use serde_json::json;
 use std::collections::HashSet;
 use std::io::{self, Write as _};

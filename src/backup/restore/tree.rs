@@ -11,7 +11,7 @@ use pinfold_client::failure::Outcome;
 use pinfold_client::job;
 use pinfold_client::Client;
 use pinfold_cluster::backup::FinishReport;
-use pinfold_cluster::files::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
+use pinfold_files::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
 use serde::Serialize;
 
 fn line(value: &impl Serialize) -> Result<Vec<u8>> {

@@ -133,10 +133,10 @@ impl AccountService {
             let salted = SaltedSettings { salt: pinfold_base::random::bytes()?, settings };
             let secret =
                 serde_json::to_string(&salted).map_err(|error| Error::internal(error.to_string()))?;
-            let command = Command::Alerts(AlertSecret(Some(super::fingerprint(&secret))));
+            let command = Command::Alerts(AlertSecret(Some(pinfold_peer::accounts::fingerprint(&secret))));
             self.secrets.commit_secret(secret, command).await?;
         }
-        AuditLog(&self.local).record(by, "changed where alerts go").await;
+        AuditLog::of(&self.local).record(by, "changed where alerts go").await;
         Ok(())
     }
 }

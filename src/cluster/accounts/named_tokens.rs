@@ -1,8 +1,6 @@
 //! Creating, listing and revoking named tokens. An admin manages all of them, a member their own.
 
-use super::tokens;
 use super::users::AccountService;
-use crate::timers::Timers;
 use crate::Principal;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -10,6 +8,8 @@ use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{FolderAccess, TokenInfo};
+use pinfold_peer::accounts::tokens;
+use pinfold_peer::timers::Timers;
 use pinfold_state::roster::{Grant, Roster, RosterChange, Token, TokenScope};
 use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{EntryId, Lookup as _, ROOT};
@@ -121,7 +121,7 @@ impl AccountService {
         let token = Token {
             name: name.clone(),
             read_only: new.read_only || user.is_some_and(|user| user.read_only),
-            secret: super::fingerprint(&hash),
+            secret: pinfold_peer::accounts::fingerprint(&hash),
             user: owner.zip(user.map(|user| user.generation)),
             created: now.secs,
             expires: new.life.map(|life| now.plus(life).secs),

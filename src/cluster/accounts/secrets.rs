@@ -4,9 +4,6 @@
 //! they lack. A new secret is on its proposer's disk before the log refers to it, and a change is answered
 //! only after the boards within reach have fetched it.
 
-use super::fingerprint;
-use crate::local::LocalPeer;
-use crate::rpc::Handlers;
 use async_channel::Receiver;
 use async_trait::async_trait;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -15,6 +12,9 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_net::rpc::Method;
+use pinfold_peer::accounts::fingerprint;
+use pinfold_peer::local::LocalPeer;
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::roster::{Fingerprint, RosterChange};
 use pinfold_state::{AlertSecret, Command, Event, SharedAddress};
 use smol::Task;

@@ -3,8 +3,6 @@
 //! A browser without the authority accepts one certificate for each name, byte for byte, so the boards cannot
 //! each sign their own. It names nothing that belongs to one board, and travels like the other secrets.
 
-use super::authority::{CertificateAuthority, IssuedCertificate};
-use super::fingerprint;
 use super::users::AccountService;
 use crate::naming;
 use async_trait::async_trait;
@@ -12,6 +10,8 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::worker::{Round, Worker};
+use pinfold_peer::accounts::authority::{CertificateAuthority, IssuedCertificate};
+use pinfold_peer::accounts::fingerprint;
 use pinfold_state::{version, AddressChange, CertificateSecret, Command, SharedAddress};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,10 @@
 //! Adding, changing and removing users, ending sessions, and creating the certificate authority.
 
-use super::authority::CertificateAuthority;
 use super::secrets::SecretService;
 use super::shared_certificate::CertificateRenewal;
 use crate::{AuditLog, Principal};
+use pinfold_peer::accounts::authority::CertificateAuthority;
 
-use crate::files::{FileService, OnConflict, WriteTarget};
-use crate::local::LocalPeer;
 use async_trait::async_trait;
 use pinfold_base::advice::elsewhere;
 use pinfold_base::clock::Timestamp;
@@ -17,6 +15,8 @@ use pinfold_base::password::{Password, PasswordHash};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{FolderAccess, Role, UserInfo};
 use pinfold_base::worker::{Round, Worker};
+use pinfold_files::{FileService, OnConflict, WriteTarget};
+use pinfold_peer::local::LocalPeer;
 use pinfold_state::roster::{RosterChange, Token, User};
 use pinfold_state::tree::{EntryId, EntrySetting, Lookup as _, Viewer, ROOT};
 use pinfold_state::Command;
@@ -82,7 +82,7 @@ impl AccountService {
     }
 
     pub(super) async fn audit(&self, by: &Principal, action: &str) {
-        AuditLog(&self.local).record(by, action).await;
+        AuditLog::of(&self.local).record(by, action).await;
     }
 
     #[boxed]

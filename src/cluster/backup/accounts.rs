@@ -3,11 +3,11 @@
 
 use super::format::{PublicEntry, SavedSecrets, SavedSharing};
 use super::BackupService;
-use crate::accounts::fingerprint;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::boxed;
+use pinfold_peer::accounts::fingerprint;
 use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
 use pinfold_state::tree::{EntryId, Lookup as _, StoredCid};

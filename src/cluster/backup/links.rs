@@ -3,11 +3,11 @@
 use super::accounts::AccountsReport;
 use super::format::{ExtraLine, SavedLink};
 use super::BackupService;
-use crate::files::links::addresses::derived_proof;
 use futures::{Stream, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::TreePath;
+use pinfold_files::links::addresses::derived_proof;
 use pinfold_state::roster::addresses::{masks, xor, LinkProof};
 use pinfold_state::roster::RosterChange;
 use pinfold_state::tree::{

@@ -30,12 +30,12 @@ pub use format::{
 pub use pins::{FailedPin, PinRules, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
 
 use crate::accounts::secrets::SecretService;
-use crate::files::FileService;
-use crate::local::LocalPeer;
-use crate::metrics::MetricsService;
-use crate::pins::PinService;
-use crate::placement::PlacementService;
-use crate::publishing::PublicNetwork;
+use pinfold_files::FileService;
+use pinfold_peer::local::LocalPeer;
+use pinfold_peer::metrics::MetricsService;
+use pinfold_peer::network::PublicNetwork;
+use pinfold_peer::pins::PinService;
+use pinfold_peer::placement::PlacementService;
 use std::sync::Arc;
 
 /// Most blocks that one `POST /backup/blocks` may ask for.

@@ -6,10 +6,6 @@
 
 use super::placement::RestorePlacement;
 use super::BackupService;
-use crate::files::uploads::add::BlockUpload;
-use crate::files::Files;
-use crate::pins::parts::PART_OF_KEY;
-use crate::timers::Timers;
 use crate::Principal;
 use crate::{AddPart, PinOptions};
 use bstr::BString;
@@ -22,7 +18,11 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{ListEntry, MAX_ENTRY};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{TrackerStatus, PUBLIC_KEY};
+use pinfold_files::uploads::add::BlockUpload;
+use pinfold_files::Files;
 use pinfold_ipfs::{car, unixfs};
+use pinfold_peer::pins::parts::PART_OF_KEY;
+use pinfold_peer::timers::Timers;
 
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::StoredCid;
@@ -253,7 +253,7 @@ impl PinRestore {
         {
             metadata.remove(PART_OF_KEY);
         }
-        crate::pins::check_expiry(&pin)?;
+        pinfold_peer::pins::check_expiry(&pin)?;
         let is_public = pin.mark() == Some(true);
         if !self.rules.public {
             remove_public_marks(&mut json);

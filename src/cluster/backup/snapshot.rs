@@ -5,7 +5,6 @@ use super::format::{
     BackupHeader, ExtraLine, LeftOut, PublicEntry, SavedSecrets, SavedSharing, SnapshotInfo, FORMAT,
 };
 use super::{links, BackupService};
-use crate::accounts::Vault;
 use crate::{PinPast, Principal};
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -13,6 +12,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::json;
+use pinfold_peer::accounts::Vault;
 use pinfold_state::public::{FollowedNames, PublicSettings};
 use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::FrozenState;

@@ -1,15 +1,15 @@
 //! The backups on a board's disks, and the files in one of them. Both wake the disk.
 
 use super::{BackupJobService, BackupPlace, ListedBackup, RestoreOrder, DISK_TIMEOUT};
-use crate::files::Files;
-use crate::rpc::Handlers;
 use crate::Principal;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime::boxed;
+use pinfold_files::Files;
 use pinfold_net::rpc::Method;
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{EntryId, Viewer, DERIVED_IDS, ROOT};
 use serde::{Deserialize, Serialize};

@@ -2,11 +2,11 @@
 
 use super::schedule::parse_board;
 use super::{BackupJobService, DISK_TIMEOUT};
-use crate::rpc::Handlers;
 use crate::{AuditLog, Principal};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::backup_schedule::{BackupFindings, ScheduleChange, ScheduleRecord};
 use pinfold_state::version;
 
@@ -30,7 +30,7 @@ impl BackupJobService {
         self.local.consensus.check_version(version::BACKUP_FINDINGS)?;
         self.ask(parse_board(&schedule.peer)?, &REVIEW, &dropped).await?;
         if let Some(number) = dropped {
-            AuditLog(&self.local)
+            AuditLog::of(&self.local)
                 .record(by, &format!("dropped backup {number} in {:?}", schedule.folder))
                 .await;
         }

@@ -3,14 +3,15 @@
 
 use super::schedule::parse_board;
 use super::{BackupJobService, RestoreSummary, SharedProgress};
-use crate::rpc::Handlers;
-use crate::{AuditLog, Principal, PEER_TIMEOUT};
+use crate::{AuditLog, Principal};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
 use pinfold_base::runtime::{boxed, Notify};
 use pinfold_base::types::JobProgress;
 use pinfold_net::rpc::Method;
+use pinfold_peer::rpc::Handlers;
+use pinfold_peer::PEER_TIMEOUT;
 use pinfold_state::tree::Viewer;
 use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
@@ -121,7 +122,7 @@ impl BackupJobService {
         let action = format!("began to restore {what} of backup {} in {:?}", order.number, order.folder);
         let job = self.ask(board, &START, &JobOrder::Restore(order, by.viewer.clone())).await?;
         if job.kind == JobKind::Restore {
-            AuditLog(&self.local).record(by, &action).await;
+            AuditLog::of(&self.local).record(by, &action).await;
         }
         Ok(job)
     }

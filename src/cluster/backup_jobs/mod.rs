@@ -30,13 +30,13 @@ pub use runner::{
 pub use schedule::{ScheduleRequest, DEFAULT_FOLDER, MARKER_FILE};
 pub use status::BackupStatus;
 
-use crate::files::FileService;
-use crate::local::LocalPeer;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Notify};
+use pinfold_files::FileService;
 use pinfold_net::rpc::Method;
+use pinfold_peer::local::LocalPeer;
 use pinfold_state::backup_schedule::ScheduleRecord;
 use pinfold_state::version;
 use serde::{de::DeserializeOwned, Serialize};

@@ -4,12 +4,12 @@
 //! These types also travel between peers, so a new field needs a new call.
 
 use super::RestoreOrder;
-use crate::files::ChangeKind;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::types::JobProgress;
+use pinfold_files::ChangeKind;
 use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::Viewer;
@@ -133,7 +133,7 @@ pub struct RestoreSummary {
     pub notes: Vec<String>,
 }
 
-/// A [`MergeChange`](crate::files::MergeChange) with all its fields, as the encoding between peers needs it.
+/// A [`MergeChange`](pinfold_files::MergeChange) with all its fields, as the encoding between peers needs it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListedChange {
     pub kind: ChangeKind,

@@ -1,7 +1,6 @@
 //! Setting the schedule. The chosen board checks and marks the folder first.
 
 use super::{BackupJobService, FolderFacts, MarkedFolder, DISK_TIMEOUT};
-use crate::rpc::Handlers;
 use crate::{AuditLog, Principal};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
@@ -9,6 +8,7 @@ use pinfold_base::random;
 use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_net::rpc::Method;
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::backup_schedule::{BackupSchedule, ScheduleChange, MAX_KEPT};
 use pinfold_state::{version, Command};
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,7 @@ impl BackupJobService {
                 log::debug!(target: "cluster", "the backup starts when it is next due: {error}");
             }
         }
-        AuditLog(&self.local).record(by, &action).await;
+        AuditLog::of(&self.local).record(by, &action).await;
         Ok(())
     }
 
@@ -125,7 +125,7 @@ impl BackupJobService {
         self.local.catch_up().await?;
         if self.record()?.is_some() {
             self.change(ScheduleChange::Clear).await?;
-            AuditLog(&self.local).record(by, "turned off the scheduled backups").await;
+            AuditLog::of(&self.local).record(by, "turned off the scheduled backups").await;
         }
         Ok(())
     }

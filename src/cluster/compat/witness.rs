@@ -1,8 +1,8 @@
 //! Refuses a witness while a member runs a release before 0.3, and names the peers to upgrade.
 
-use crate::monitor::PING;
 use crate::{LocalPeer, MetricsService};
 use pinfold_base::error::{Error, Result};
+use pinfold_peer::monitor::PING;
 use pinfold_state::{version, Member};
 
 /// Checks that every member of the cluster supports witnesses.

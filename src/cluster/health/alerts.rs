@@ -1,14 +1,14 @@
 //! Raises an alert when a member has not renewed a metric.
 
 use super::HealthService;
-use crate::monitor::PING;
-use crate::placement::repin::report_unreplaced;
 use async_trait::async_trait;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::Metric;
 use pinfold_base::worker::{Round, Worker};
+use pinfold_peer::monitor::PING;
+use pinfold_peer::placement::repin::report_unreplaced;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -4,10 +4,7 @@
 //! files. So for a pin that lacks copies, its holders are asked which of its files they have complete.
 
 use super::HealthService;
-use crate::placement::copies::{CopyCounts, CopyVerdict};
-use crate::rpc::{cid_of, Handlers};
 use crate::Principal;
-use crate::PEER_TIMEOUT;
 use cid::Cid;
 use futures::future::join_all;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -15,6 +12,9 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_net::rpc::Method;
+use pinfold_peer::placement::copies::{CopyCounts, CopyVerdict};
+use pinfold_peer::rpc::{cid_of, Handlers};
+use pinfold_peer::PEER_TIMEOUT;
 use pinfold_state::tree::{EntryId, Lookup as _, NodePath, Viewer, REMOVED, ROOT};
 use pinfold_state::{Pin, PinMode};
 use serde::{Deserialize, Serialize};

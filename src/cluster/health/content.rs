@@ -3,8 +3,6 @@
 
 use super::zones::{SpreadCheck, ZoneBacklog};
 use super::HealthService;
-use crate::placement::copies::{CopyCounts, CopyVerdict, MemberStore};
-use crate::placement::repin::StrandedPart;
 use crate::{BoardScrub, Principal, UnfetchedReason};
 use cid::Cid;
 use futures::StreamExt;
@@ -12,6 +10,8 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
+use pinfold_peer::placement::copies::{CopyCounts, CopyVerdict, MemberStore};
+use pinfold_peer::placement::repin::StrandedPart;
 use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -284,7 +284,7 @@ impl HealthService {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::copies::{HolderStatus, MANY_ATTEMPTS};
+    use pinfold_peer::placement::copies::{HolderStatus, MANY_ATTEMPTS};
     use pinfold_tracker::TrackerStatus;
 
     fn copies(fewest: i32, reported: &[TrackerStatus], attempts: u32) -> CopyCounts {

@@ -22,15 +22,15 @@ pub(crate) mod vitals;
 mod zones;
 
 use crate::backup_jobs::BackupJobService;
-use crate::files::FileService;
-use crate::local::LocalPeer;
-use crate::metrics::MetricsService;
 use crate::naming::NameService;
-use crate::pins::PinService;
-use crate::placement::PlacementService;
-use crate::publishing::PublicNetwork;
 use crate::recovery::RecoveryService;
 use pinfold_base::types::ClusterSplit;
+use pinfold_files::FileService;
+use pinfold_peer::local::LocalPeer;
+use pinfold_peer::metrics::MetricsService;
+use pinfold_peer::network::PublicNetwork;
+use pinfold_peer::pins::PinService;
+use pinfold_peer::placement::PlacementService;
 use smol::Task;
 use std::sync::Arc;
 

@@ -3,7 +3,6 @@
 
 use super::HealthService;
 use crate::backup_jobs::BackupStatus;
-use crate::placement::repin::StrandedPart;
 use crate::recovery::{SeparatedBoard, Separation};
 use crate::{BoardLeftovers, BoardVitals, ContentHealth, Principal, UnfetchedPins};
 use pinfold_base::advice::{own, quoted};
@@ -12,6 +11,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_base::types::{has_local_majority, ConsensusHealth, MemberHealth};
+use pinfold_peer::placement::repin::StrandedPart;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,9 +1,9 @@
 //! A delivered test alert clears the "cannot deliver alerts" reports, on whichever board made them.
 
 use super::HealthService;
-use crate::monitor::AlertGroup;
-use crate::rpc::Handlers;
 use pinfold_net::rpc::Method;
+use pinfold_peer::monitor::AlertGroup;
+use pinfold_peer::rpc::Handlers;
 use std::time::Duration;
 
 /// A test has reached the recipients of the cluster's settings. Since 0.22.

@@ -1,7 +1,6 @@
 //! The members' identities, connections and Raft status.
 
 use super::HealthService;
-use crate::rpc::Handlers;
 use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::multiaddr::Protocol;
@@ -11,6 +10,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{ConnectGraph, ConsensusHealth, IdResponse, IpfsIdJson, MemberHealth};
 use pinfold_net::rpc::Method;
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::{content_key, Member, RaftRole};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use std::time::Duration;
 const IPFS_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the callee's [`IdResponse`] as JSON.
-const ID: Method<(), String> = Method::of_members("cluster.id", crate::PEER_TIMEOUT);
-const LINKS: Method<(), PeerConnections> = Method::of_members("cluster.links", crate::PEER_TIMEOUT);
+const ID: Method<(), String> = Method::of_members("cluster.id", pinfold_peer::PEER_TIMEOUT);
+const LINKS: Method<(), PeerConnections> = Method::of_members("cluster.links", pinfold_peer::PEER_TIMEOUT);
 
 /// Whom a peer is connected to.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ impl HealthService {
             cluster_peers_addresses: Some(others.flat_map(|m| with_p2p(&m.addresses, &m.peer_id)).collect()),
             version: pinfold_base::VERSION.into(),
             commit: String::new(),
-            rpc_protocol_version: crate::RPC_PROTOCOL.into(),
+            rpc_protocol_version: pinfold_peer::RPC_PROTOCOL.into(),
             error: String::new(),
             ipfs: Some(ipfs),
             peername: self.local.name.clone(),

@@ -1,13 +1,13 @@
 //! The ping: this peer's heartbeat, with what the others should know about it.
 
 use super::HealthService;
-use crate::metrics::SHORTEST_PAUSE;
-use crate::monitor::{MetricReading, Ping, MAX_VALUE, PING};
 use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::slow_disk::OpenedSignal;
+use pinfold_peer::metrics::SHORTEST_PAUSE;
+use pinfold_peer::monitor::{MetricReading, Ping, MAX_VALUE, PING};
 use pinfold_state::version;
 use std::sync::Arc;
 use std::time::Duration;

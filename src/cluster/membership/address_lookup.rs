@@ -6,13 +6,13 @@
 //! knows where they are.
 
 use super::MembershipService;
-use crate::rpc::Handlers;
 use async_trait::async_trait;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
+use pinfold_peer::rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,6 @@
 //! Keeps addresses in sync between the network host and the replicated membership.
 
 use super::MembershipService;
-use crate::local::LocalPeer;
 use async_channel::Receiver;
 use async_trait::async_trait;
 use libp2p::PeerId;
@@ -9,6 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_net::HostEvent;
+use pinfold_peer::local::LocalPeer;
 use pinfold_state::Event;
 use std::sync::Arc;
 use std::time::Duration;

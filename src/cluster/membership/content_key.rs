@@ -5,7 +5,6 @@
 //! only the key's mark; the key itself is passed by RPC, and only to members that hold content.
 
 use super::MembershipService;
-use crate::rpc::Handlers;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
@@ -13,6 +12,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::{random, runtime};
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_net::Key;
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::{content_key, content_mark, version, Command, Member, TrustChange};
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 //! The request and reply with which a board joins the cluster.
 
 use super::{version, MembershipService};
-use crate::rpc::Handlers;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::{Method, Rpc};
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::codec::cut;
 use pinfold_state::{came_as_witness, invitations, Member, RaftId, RaftRole};
 use serde::{Deserialize, Serialize};

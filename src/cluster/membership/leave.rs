@@ -7,14 +7,14 @@
 
 use super::removal::{self, DrainOrigin};
 use super::MembershipService;
-use crate::monitor::PING;
-use crate::placement::repin::progress_of;
 use crate::MoveProgress;
 use async_channel::Sender;
 use futures::stream::BoxStream;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_peer::monitor::PING;
+use pinfold_peer::placement::repin::progress_of;
 use pinfold_raft::membership::check_majority;
 use pinfold_state::formation::{Admission, FormationChange};
 use pinfold_state::tree::Viewer;

@@ -22,11 +22,11 @@ pub(crate) mod witness;
 pub(crate) mod zones;
 
 use crate::accounts::users::AccountService;
-use crate::local::LocalPeer;
-use crate::metrics::MetricsService;
-use crate::placement::PlacementService;
 use crate::recovery::RecoveryService;
 use pinfold_base::runtime::{self, boxed};
+use pinfold_peer::local::LocalPeer;
+use pinfold_peer::metrics::MetricsService;
+use pinfold_peer::placement::PlacementService;
 use smol::Task;
 use std::sync::Arc;
 

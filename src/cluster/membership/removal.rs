@@ -1,13 +1,11 @@
 //! The removal of a live peer, which runs in the background on the peer that was asked for it.
 //!
 //! The leaving peer is drained first, so that it gets nothing new and nobody relies on its copies. It is
-//! removed once they are [handed over](crate::placement::repin). The removals under way are kept in a file
+//! removed once they are [handed over](pinfold_peer::placement::repin). The removals under way are kept in a file
 //! and resumed after a restart. Undoing the drain cancels a removal, from any board. A removal that the guard
 //! refuses undoes its own drain.
 
 use super::MembershipService;
-use crate::monitor::PING;
-use crate::placement::repin::MoveProgress;
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -15,6 +13,8 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::lookup;
 use pinfold_base::{durable, runtime};
+use pinfold_peer::monitor::PING;
+use pinfold_peer::placement::repin::MoveProgress;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -173,7 +173,7 @@ impl MembershipService {
         if self.local.has_roles() {
             self.note_inviter(by, new.id).await?;
         }
-        AuditLog(&self.local).record(by, &format!("created the invitation {:016x}", new.id)).await;
+        AuditLog::of(&self.local).record(by, &format!("created the invitation {:016x}", new.id)).await;
         let warning = self.majority_warning(place, boards as usize).map(String::from);
         Ok(types::InvitationInfo { warning, ..self.shown(&new, &secret) })
     }

@@ -8,12 +8,12 @@
 //! what to install. Its data is intact, and it resumes after the upgrade.
 
 use super::MembershipService;
-use crate::monitor::PING;
 use async_trait::async_trait;
 use libp2p::PeerId;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
+use pinfold_peer::monitor::PING;
 use pinfold_state::{version, Command, Member, RaiseVersion};
 use std::sync::Arc;
 use std::time::Duration;

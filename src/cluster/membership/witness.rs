@@ -14,11 +14,11 @@
 use super::joining::{self, JoinReply, JoinRequest};
 use super::{version as versions, MembershipService};
 use crate::compat;
-use crate::rpc::Handlers;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::{Method, Rpc};
+use pinfold_peer::rpc::Handlers;
 use pinfold_state::version;
 use serde::{Deserialize, Serialize};
 

@@ -71,7 +71,7 @@ impl MembershipService {
         .await?;
         let place = self.local.topology().of(&peer).clone();
         let vote = if place.no_vote { "without" } else { "with" };
-        AuditLog(&self.local)
+        AuditLog::of(&self.local)
             .record(
                 by,
                 &format!(
@@ -147,7 +147,7 @@ impl MembershipService {
         by.check_admin("limit the traffic between zones")?;
         limit.check()?;
         self.change_topology(TopologyChange::Limit(limit)).await?;
-        AuditLog(&self.local).record(by, "changed the limit between zones").await;
+        AuditLog::of(&self.local).record(by, "changed the limit between zones").await;
         Ok(())
     }
 }

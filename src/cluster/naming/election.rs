@@ -7,8 +7,6 @@
 
 use super::label::{free_label, is_outranked, UNSETTLED};
 use super::NameService;
-use crate::compat::calls::OFFERS_NAME;
-use crate::rpc::Handlers;
 use async_trait::async_trait;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
@@ -17,6 +15,8 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_net::lan;
 use pinfold_net::rpc::{Call, Method};
 use pinfold_net::shared_name::{Advert, Adverts, NameLease, ADVERT_WAIT, DEFAULT_LABEL, NAME_CHECK_INTERVAL};
+use pinfold_peer::compat::calls::OFFERS_NAME;
+use pinfold_peer::rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;

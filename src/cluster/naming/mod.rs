@@ -6,9 +6,6 @@
 mod election;
 mod label;
 
-use crate::accounts::authority::is_private;
-use crate::local::LocalPeer;
-use crate::metrics::MetricsService;
 use crate::{AuditLog, Principal};
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -18,6 +15,9 @@ use pinfold_base::runtime::{boxed, Notify};
 use pinfold_base::types::{BoardPage, PageAddresses};
 use pinfold_net::lan::{self, LocalName};
 use pinfold_net::shared_name::DEFAULT_LABEL;
+use pinfold_peer::accounts::authority::is_private;
+use pinfold_peer::local::LocalPeer;
+use pinfold_peer::metrics::MetricsService;
 use pinfold_state::store::StateStore;
 use pinfold_state::{AddressChange, ClusterName, Command, SharedAddress};
 use std::net::{IpAddr, SocketAddr};
@@ -279,7 +279,7 @@ impl NameService {
         let since = self.stored()?.filter(|present| present.label == label).map(|present| present.since);
         self.store(label, since, true).await?;
         self.set_taken(false);
-        AuditLog(&self.local).record(by, &format!("named the cluster {label}.local")).await;
+        AuditLog::of(&self.local).record(by, &format!("named the cluster {label}.local")).await;
         Ok(())
     }
 
@@ -300,7 +300,7 @@ impl NameService {
         self.local.check_writable()?;
         self.local.consensus.propose(Command::Address(AddressChange::SetFloating(address))).await?;
         let shown = address.map_or_else(|| "none".to_owned(), |address| address.to_string());
-        AuditLog(&self.local).record(by, &format!("set the floating address to {shown}")).await;
+        AuditLog::of(&self.local).record(by, &format!("set the floating address to {shown}")).await;
         Ok(())
     }
 

@@ -3,11 +3,11 @@
 use super::ledger::{parts, problem_key, AlertChange, AlertLedger};
 use super::sending::NoticeState;
 use super::Notice;
-use crate::monitor::SentAlerts;
 use crate::{names, ExpiredPins, Overview, Problem, ProblemKind};
 use pinfold_base::advice::own;
 use pinfold_base::text::counted;
 use pinfold_base::types::MemberHealth;
+use pinfold_peer::monitor::SentAlerts;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Records which problems have been reported, and decides what to report next. The caller passes in the time.
 
-use crate::monitor::{SentAlert, SentAlerts};
 use crate::{Problem, ProblemKind};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
+use pinfold_peer::monitor::{SentAlert, SentAlerts};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -25,7 +25,6 @@ pub use programs::deliver;
 use recipients::Recipients;
 use sending::{Destinations, Notice};
 
-use crate::monitor::AlertGroup;
 use crate::{Cluster, ContentHealth, ExpiredPins, Overview};
 use alert_tracker::AlertTracker;
 use async_channel::Receiver;
@@ -35,6 +34,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_config::{Config, Env, NotificationsSection, PeerFolder};
+use pinfold_peer::monitor::AlertGroup;
 use pinfold_state::Event;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -100,7 +100,7 @@ impl Notifier {
                 .reaches_somebody()
                 .then(|| Recipients::new(&cluster, Destinations::Board(how), &folder)),
             of_cluster: None,
-            changes: cluster.local().consensus().member_events(),
+            changes: cluster.0.local.consensus().member_events(),
             cluster,
             folder,
             subscribers: None,

@@ -2,10 +2,10 @@
 
 use super::alert_tracker::AlertTracker;
 use super::sending::{Destinations, Notice};
-use crate::monitor::AlertGroup;
 use crate::{Cluster, ExpiredPins, Overview};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
+use pinfold_peer::monitor::AlertGroup;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -70,10 +70,10 @@ impl Recipients {
         let (others, expired) =
             (self.cluster.metrics().alert_senders(self.group), self.cluster.events().expired());
         others.iter().for_each(|(_, told)| self.tracker.hear(told, &expired, self.started.elapsed()));
-        if others.iter().any(|(peer, _)| *peer < self.cluster.local().me()) {
+        if others.iter().any(|(peer, _)| *peer < self.cluster.0.local.me()) {
             // The other member may have started its delay one ping before our last turn, and must receive our
             // ping before it would send the same alert.
-            return self.tracker.ledger.hand_over(self.cluster.local().settings.ping_interval + pause / 2);
+            return self.tracker.ledger.hand_over(self.cluster.0.local.settings.ping_interval + pause / 2);
         }
         self.tracker.ledger.take_turn(self.started.elapsed());
         true

@@ -1,11 +1,9 @@
 //! Tells the [`PublicNode`] what to serve, whenever the pins, the tree, the marks or the public boards have
 //! changed.
 
-use super::policy::{has_private_files, PublishingPolicy};
-use super::{PublicNetwork, PublishingService};
+use super::PublishingService;
 use crate::Principal;
 use async_trait::async_trait;
-use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -13,11 +11,11 @@ use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{PublicScope, FOLLOW_KEY};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::PinTask;
+use pinfold_peer::network::policy::{has_private_files, PublishingPolicy};
 use pinfold_public::{PublicNode, PublicRoot, ReviewProgress};
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{EntryId, Lookup as _, Viewer, ROOT};
 use pinfold_state::{Event, PinMode, PinReader};
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,17 +24,6 @@ use std::time::{Duration, Instant};
 const REST: (u32, Duration, Duration) = (10, Duration::from_millis(200), Duration::from_secs(30));
 /// How often to check whether the policy has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The marked files and folders.
-pub(super) type MarkedEntries = Mutex<BTreeMap<EntryId, MarkedEntry>>;
-
-#[derive(Default)]
-pub(super) struct MarkedEntry {
-    path: String,
-    /// With the time when it was computed.
-    root: Option<(Cid, i64)>,
-    is_current: bool,
-}
 
 struct CatalogueUpdater {
     service: Arc<PublishingService>,
@@ -107,13 +94,6 @@ impl Worker for Reviewer {
         reviewed.and(built).and(decided).inspect_err(|error| {
             log::warn!(target: "public", "not all public content can be served yet: {error}");
         })
-    }
-}
-
-impl PublicNetwork {
-    /// The CIDs of the marked files and folders, which no pin keeps.
-    pub(crate) fn public_folders(&self) -> Vec<(Cid, i64)> {
-        self.folders.lock().values().filter_map(|marked| marked.root).collect()
     }
 }
 

@@ -1,9 +1,7 @@
 //! The cluster's own IPNS names. Every board with content has the keys and the log has the values, so any
 //! public board can keep a name alive. A record goes outside only while its target is public.
 
-use super::{PublicNetwork, PublishingService};
-use crate::accounts::fingerprint;
-use crate::rpc::Handlers;
+use super::PublishingService;
 use crate::{AuditLog, Principal};
 use async_trait::async_trait;
 use cid::Cid;
@@ -17,8 +15,11 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
-use pinfold_public::ipns::{self, IpnsRecord};
-use pinfold_public::names::{canonical, NameTarget};
+use pinfold_peer::accounts::fingerprint;
+use pinfold_peer::network::keys::keypair;
+use pinfold_peer::rpc::Handlers;
+use pinfold_public::ipns::{self};
+use pinfold_public::names::canonical;
 use pinfold_state::public::{NameKey, PublicChange, PublishedName, OWN_KEY};
 use pinfold_state::{version, Command};
 use std::collections::BTreeMap;
@@ -56,12 +57,6 @@ pub(super) fn answers(calls: &Handlers<'_, PublishingService>) {
             service.send_record(service.local.publicity()?.key(&name)?.1).await
         })
     });
-}
-
-fn keypair(encoded: &[u8]) -> Result<Keypair> {
-    Keypair::from_protobuf_encoding(encoded).map_err(|_| {
-        Error::invalid("this is not an Ed25519 or RSA key as `ipfs key export` writes it by default")
-    })
 }
 
 impl PublishingService {
@@ -154,7 +149,7 @@ impl PublishingService {
             self.add_key(key, None).await?;
         }
         // Before the record is sent: the name is set even if that fails.
-        AuditLog(&self.local).record(by, &format!("published under the IPNS key {key:?}")).await;
+        AuditLog::of(&self.local).record(by, &format!("published under the IPNS key {key:?}")).await;
         let record = PublishedName { value, sequence: 0, lifetime: Self::NAME_LIFETIME, ttl: Self::NAME_TTL };
         self.publish(key, record, false).await
     }
@@ -166,7 +161,7 @@ impl PublishingService {
         self.local.catch_up().await?;
         let name = self.local.publicity()?.key(key)?.0.clone();
         self.network.change_publicity(PublicChange::RemoveKey(name.clone())).await?;
-        AuditLog(&self.local).record(by, &format!("removed the IPNS key {name:?}")).await;
+        AuditLog::of(&self.local).record(by, &format!("removed the IPNS key {name:?}")).await;
         Ok(())
     }
 
@@ -192,40 +187,6 @@ impl PublishingService {
         };
         self.check_public(&pointer.value).await?;
         self.network.public_node()?.publish(&name, pointer.record).await
-    }
-}
-
-impl PublicNetwork {
-    pub(super) fn own_pointer(&self, id: &str) -> Result<Option<NameTarget>> {
-        self.local
-            .publicity()?
-            .keys
-            .values()
-            .find(|key| key.id == id)
-            .map_or(Ok(None), |key| self.signed(key))
-    }
-
-    /// The key as `ipfs key export` writes it.
-    fn private_key(&self, key: &NameKey) -> Result<Vec<u8>> {
-        let secret = self.local.accounts().vault.get(&key.secret);
-        secret.and_then(|text| BASE64.decode(text.as_bytes()).ok()).ok_or_else(|| {
-            Error::unavailable(format!(
-                "the key of /ipns/{} has not reached this board yet: start the other boards",
-                key.id
-            ))
-        })
-    }
-
-    fn signed(&self, key: &NameKey) -> Result<Option<NameTarget>> {
-        let Some(PublishedName { value, sequence, lifetime, ttl }) = key.published.clone() else {
-            return Ok(None);
-        };
-        let record = IpnsRecord { sequence, expires: Timestamp::now().plus(lifetime).trunc(), value, ttl };
-        Ok(Some(NameTarget {
-            record: record.sign(&keypair(&self.private_key(key)?)?)?,
-            value: record.value,
-            ttl,
-        }))
     }
 }
 

@@ -78,7 +78,7 @@ impl PublishingService {
         std::thread::Builder::new().name("moving-in".into()).spawn(read).context("starting a thread")?;
         let pins = self.files.import(by.clone(), entries.map(Ok).boxed(), options).await?;
         if pins.added + pins.changed > 0 {
-            AuditLog(&self.local).record(by, &action).await;
+            AuditLog::of(&self.local).record(by, &action).await;
         }
         match finished
             .await

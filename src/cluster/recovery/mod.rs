@@ -6,7 +6,6 @@ mod former_members;
 
 pub use former_members::FormerMembers;
 
-use crate::local::LocalPeer;
 use crate::naming::{is_page_url, NameService};
 use futures::future::join_all;
 use libp2p::{Multiaddr, PeerId};
@@ -15,6 +14,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_net::rpc::Method;
+use pinfold_peer::local::LocalPeer;
 use pinfold_state::{recoveries, Member};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

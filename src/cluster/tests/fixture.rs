@@ -1,5 +1,4 @@
-use crate::accounts::Accounts;
-use crate::{Cluster, ClusterParts, ClusterSettings, Informer, MetricSource};
+use crate::{Cluster, ClusterSettings, Informer, MetricSource};
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::runtime::block_on;
@@ -8,6 +7,8 @@ use pinfold_config::{ClusterConfig, ContentKeys, DiskMetric, PeerFolder, PinTrac
 use pinfold_ipfs::scripted::ScriptedNode;
 use pinfold_net::rpc::{Membership, Rpc};
 use pinfold_net::{Host, HostConfig};
+use pinfold_peer::accounts::Accounts;
+use pinfold_peer::ClusterParts;
 use pinfold_raft::wire_rpc::RpcTransport;
 use pinfold_raft::{Consensus, ConsensusConfig, StartMode};
 use pinfold_state::store::memory::{MemoryLog, MemoryState};
@@ -70,9 +71,9 @@ impl Fixture {
             workers,
         })
         .expect("a cluster");
-        block_on(cluster.local().consensus().wait_ready(LIMIT)).unwrap();
+        block_on(cluster.0.local.consensus().wait_ready(LIMIT)).unwrap();
         until("it has claims and metrics", || {
-            cluster.local().has_claims() && !cluster.metrics().candidates().is_empty()
+            cluster.0.local.has_claims() && !cluster.metrics().candidates().is_empty()
         });
         Fixture { cluster, ipfs, _folder: folder }
     }
@@ -80,7 +81,7 @@ impl Fixture {
 
 impl Drop for Fixture {
     fn drop(&mut self) {
-        let local = self.cluster.local();
+        let local = &self.cluster.0.local;
         block_on(async {
             local.tracker().stop().await;
             self.cluster.stop().await;

@@ -20,7 +20,7 @@ use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::form::MultipartWriter;
 use pinfold_client::progress::{Progress, Unit};
 use pinfold_client::Client;
-use pinfold_cluster::files::{ManifestEntry, ManifestHead};
+use pinfold_files::{ManifestEntry, ManifestHead};
 use pinfold_ipfs::car;
 use results::Results;
 use scan::{LocalContent, LocalEntry, Scan};

@@ -20,7 +20,7 @@ use pinfold_api::Listeners;
 use pinfold_backup::jobs::ChildRunner;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error, Kind, Result};
-use pinfold_base::humanize as human;
+use pinfold_base::humanize;
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
 use pinfold_base::types::PublicScope;
@@ -529,7 +529,7 @@ impl RunningPeer {
         if let Some(free_bytes) = free_bytes {
             print_line(format_args!(
                 "  content may use {} more of this board's disk",
-                human::bytes(free_bytes)
+                humanize::bytes(free_bytes)
             ));
         }
         if free_bytes.is_some() {

@@ -9,7 +9,7 @@ use testkit::fuzz::Input;
 /// valid end frame or drop the call.
 pub fn call(cluster: &Cluster, data: &[u8]) {
     let mut input = Input(data);
-    let methods = rpc::fuzz::methods(&cluster.local().rpc);
+    let methods = rpc::fuzz::methods(&cluster.0.local.rpc);
     let method = methods[input.below(methods.len())];
     let mut bytes = Vec::new();
     if input.below(8) == 0 {
@@ -26,7 +26,7 @@ pub fn call(cluster: &Cluster, data: &[u8]) {
         }
         bytes.extend([0, 0, 0, 0, 1]);
     }
-    let message = block_on(rpc::fuzz::raw_call(&cluster.local().rpc, &bytes));
+    let message = block_on(rpc::fuzz::raw_call(&cluster.0.local.rpc, &bytes));
     if let Some(message) = message {
         assert!(message.iter().all(|frame| frame.len() <= rpc::MAX_FRAME));
     }

@@ -6,10 +6,10 @@
 use super::{start, DaemonOptions, RunMode, RunningPeer};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::block_on;
-use pinfold_cluster::files::LockRequest;
 use pinfold_cluster::Principal;
 use pinfold_config::init::{init, InitOptions, PortChoice};
 use pinfold_config::{Config, Env, PeerFolder};
+use pinfold_files::LockRequest;
 use pinfold_state::store::Table;
 use pinfold_state::tree::{Node, TreeAudit, ROOT};
 use pinfold_state::{Command, Pin, PinChange};

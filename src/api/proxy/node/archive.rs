@@ -15,7 +15,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_cluster::files::PinView;
+use pinfold_files::PinView;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{car, Block, Ipfs, Lease};
 use serde::Serialize;

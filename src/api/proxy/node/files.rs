@@ -6,7 +6,7 @@ use super::{mfs, Node};
 use crate::serving::walk::{VisitedSet, MAX_WAITING};
 use bstr::BString;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_cluster::files::Files;
+use pinfold_files::Files;
 use pinfold_ipfs::unixfs::hash::DAG_PB;
 use pinfold_ipfs::unixfs::node::{PbLink, PbNode};
 use pinfold_ipfs::unixfs::BlockGetter;

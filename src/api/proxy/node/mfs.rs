@@ -14,7 +14,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::input::raw;
 use pinfold_base::types::json;
-use pinfold_cluster::files::{Files, OnConflict};
+use pinfold_files::{Files, OnConflict};
 use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, ImportSettings, Layout};
 use pinfold_state::tree::{Folder, FolderForm, NodePath};

@@ -12,7 +12,6 @@ pub use jobs::{BoardJob, BoardJobKind};
 pub use traffic::NetworkTraffic;
 
 use super::HealthService;
-use crate::rpc::Handlers;
 use crate::{Problem, ProblemKind};
 use futures::future::join_all;
 use libp2p::multiaddr::{Multiaddr, Protocol};
@@ -21,6 +20,7 @@ use pinfold_base::advice::own;
 use pinfold_base::error::Error;
 use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
+use pinfold_peer::rpc::Handlers;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::{Duration, Instant};

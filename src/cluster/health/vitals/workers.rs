@@ -1,12 +1,13 @@
 //! Takes the measurements that cannot wait until somebody asks.
 
 use super::{space, NetworkTraffic};
-use crate::{HealthService, PEER_TIMEOUT};
+use crate::HealthService;
 use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_base::{durable, runtime};
+use pinfold_peer::PEER_TIMEOUT;
 use smol::Task;
 use std::path::Path;
 use std::sync::Arc;

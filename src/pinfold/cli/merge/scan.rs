@@ -13,7 +13,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::RenamedPath;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::progress::Counter;
-use pinfold_cluster::files::ManifestEntry;
+use pinfold_files::ManifestEntry;
 use pinfold_ipfs::unixfs::{build_symlink, ImportOptions};
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;

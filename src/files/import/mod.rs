@@ -1,0 +1,531 @@
+//! Merges the tree of a backup or an export into the current one. See decision 42.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `matching` | matching saved entries to existing ones |
+//! | `claims` | the pins that keep restored entries |
+//! | `settings` | applying saved settings to existing entries |
+//! | `queue` | committing in batches, in which one entry can fail alone |
+//! | `report`, `visibility` | the report, and which entries it may name |
+//!
+//! Each folder's record precedes its contents, and all pins exist already. A merge must be idempotent, and
+//! must never replace or move a live entry or change existing permissions.
+
+mod claims;
+mod matching;
+mod queue;
+mod report;
+mod settings;
+mod visibility;
+
+pub use report::{ChangeKind, MergeChange, TreeReport};
+
+use super::place::IncomingEntry;
+use super::{joined, new_id, Files, OnConflict, WriteTarget};
+use cid::Cid;
+use futures::{Stream, TryStreamExt as _};
+use matching::MatchedName;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::types::FolderAccess;
+use pinfold_peer::principal::Principal;
+use pinfold_state::tree::transfer::EntryRecord;
+use pinfold_state::tree::{
+    noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _, Node,
+    NodePath, Op, Viewer, DERIVED_IDS, REMOVED, ROOT,
+};
+use queue::CommitQueue;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+
+/// Most files that wait for a numbered name in one folder.
+const MAX_DEFERRED: usize = 10_000;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TreeRules {
+    pub dry_run: bool,
+    /// Whether added entries lose their public marks.
+    pub unmark: bool,
+    /// The id of the cluster that was backed up.
+    pub cluster: String,
+    /// That cluster's ids before its recoveries.
+    pub ancestors: Vec<String>,
+    /// Whether the backup's accounts are left out of the restore.
+    pub no_accounts: bool,
+    /// The owner and creation time of each private folder in the backup.
+    pub homes: Vec<(String, i64)>,
+}
+
+#[derive(Deserialize)]
+pub struct MergeRequest {
+    #[serde(flatten)]
+    rules: TreeRules,
+    /// The report's reader, if not the caller. The report is then shorter, and only counts the entries that
+    /// they may not read.
+    reader: Option<Viewer>,
+}
+
+impl From<TreeRules> for MergeRequest {
+    fn from(rules: TreeRules) -> MergeRequest {
+        MergeRequest { rules, reader: None }
+    }
+}
+
+/// How much of an entry's content has been restored.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SavedContent {
+    #[default]
+    Absent,
+    /// Its pin is complete.
+    Whole,
+    /// The entry is complete, but its pin is not.
+    Intact,
+    /// Part of the entry is missing.
+    Damaged,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct SavedEntry {
+    pub record: EntryRecord,
+    #[serde(default)]
+    pub content: SavedContent,
+    /// The folder is included only as an ancestor of restored entries.
+    #[serde(default)]
+    pub is_ancestor: bool,
+}
+
+/// A folder of the backup whose records are being read.
+struct FolderLevel {
+    saved_id: EntryId,
+    /// Its path in the current tree, or its former path if it is in Removed.
+    path: String,
+    is_removed: bool,
+    /// Whether it, or a folder above it, was an added entry in the backup.
+    is_added: bool,
+    /// Whether it is hidden from the report's reader.
+    is_hidden: bool,
+    place: MergeTarget,
+    /// Files that need a numbered name. They are placed last, so that they cannot take a later record's name.
+    deferred: Vec<SavedEntry>,
+}
+
+enum MergeTarget {
+    At(Destination),
+    /// The folder is not at this path. A substitute is created once something is restored into it.
+    Vacant(Box<SavedEntry>),
+    Skipped,
+}
+
+/// The existing folder that a saved one is merged into.
+#[derive(Clone, Default)]
+struct Destination {
+    id: EntryId,
+    access: Option<FolderAccess>,
+    /// Whether this restore created it.
+    is_new: bool,
+    /// Whether it is being rebuilt exactly as saved, and so keeps its CID and modification time.
+    rebuilds: bool,
+    form: FolderForm,
+    /// It is known not to be in an added entry.
+    is_ordinary: bool,
+}
+
+struct TreeMerge {
+    files: Files,
+    rules: TreeRules,
+    reader: Option<Viewer>,
+    /// Users who share only their name with an account in the backup.
+    namesakes: Vec<String>,
+    levels: Vec<FolderLevel>,
+    queue: CommitQueue,
+    /// Maps saved folder ids to current ones, where they differ.
+    folders: HashMap<EntryId, EntryId>,
+    /// Caches whether a pin has a complete copy.
+    copies: HashMap<Cid, bool>,
+    /// Quotas are set last, so that they cannot reject restored files.
+    quotas: Vec<(Op, MergeChange)>,
+    moves: Vec<(EntryId, Vec<FormerPlace>)>,
+}
+
+impl Files {
+    /// Adds the saved entries that the tree lacks.
+    pub async fn import(
+        &self,
+        MergeRequest { rules, reader }: MergeRequest,
+        mut entries: impl Stream<Item = Result<SavedEntry>> + Unpin,
+    ) -> Result<TreeReport> {
+        self.check_unrestricted().await?;
+        // Act as the board, because the restored permissions may not include the caller.
+        let files = self.service.view(Principal::board());
+        let mut merge = Box::new(TreeMerge {
+            namesakes: files.namesakes(&rules)?,
+            queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
+            reader,
+            files,
+            rules,
+            levels: Vec::new(),
+            folders: HashMap::new(),
+            copies: HashMap::new(),
+            quotas: Vec::new(),
+            moves: Vec::new(),
+        });
+        while let Some(saved) = entries.try_next().await? {
+            Box::pin(merge.take(saved)).await?;
+        }
+        Box::pin(merge.finish()).await
+    }
+}
+
+impl TreeMerge {
+    async fn take(&mut self, mut saved: SavedEntry) -> Result<()> {
+        let folder = saved.record.folder;
+        if saved.record.entry.id == ROOT {
+            self.queue.hides_names = false;
+            return self.restore_settings(&self.files.tree.area(ROOT)?, &saved.record, "/").await;
+        }
+        let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
+        if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
+            let name = saved.record.entry.name;
+            self.queue.hides_names = self.reader.is_some();
+            self.queue.fail(name, &Error::not_found("its folder is not in the backup"));
+            return Ok(());
+        }
+        self.close_levels(depth.map_or(0, |depth| depth + 1)).await?;
+        if depth.is_none() {
+            self.levels.push(FolderLevel {
+                saved_id: folder,
+                path: String::new(),
+                is_removed: folder == REMOVED,
+                is_added: false,
+                is_hidden: false,
+                place: MergeTarget::At(Destination { id: folder, ..Destination::default() }),
+                deferred: Vec::new(),
+            });
+        }
+        self.adapt(&mut saved.record);
+        self.restore(saved, true).await
+    }
+
+    async fn close_levels(&mut self, left: usize) -> Result<()> {
+        while self.levels.len() > left {
+            for saved in std::mem::take(&mut self.level().deferred) {
+                Box::pin(self.restore(saved, false)).await?;
+            }
+            self.levels.pop();
+        }
+        Ok(())
+    }
+
+    fn level(&mut self) -> &mut FolderLevel {
+        self.levels.last_mut().expect("an area is open")
+    }
+
+    /// Rewrites a record to refer to current users and folders.
+    fn adapt(&self, record: &mut EntryRecord) {
+        if self.rules.unmark {
+            record.unmark();
+        }
+        for user in &self.namesakes {
+            record.entry.forget_user(user);
+            record.remnant.as_mut().and_then(|remnant| remnant.mover.user.take_if(|mover| mover == user));
+        }
+        let origin = record.entry.origin.as_mut().map(|origin| &mut origin.folder);
+        let charged = record.stay.as_mut().and_then(|stay| stay.charge.as_mut()).map(|(folder, _)| folder);
+        for folder in origin.into_iter().chain(charged) {
+            *folder = self.present_id(*folder);
+        }
+    }
+
+    fn present_id(&self, folder: EntryId) -> EntryId {
+        self.folders.get(&folder).copied().unwrap_or(folder)
+    }
+
+    /// Restores one entry into the innermost level, and opens a level for a folder.
+    async fn restore(&mut self, saved: SavedEntry, may_defer: bool) -> Result<()> {
+        let EntryRecord { entry, claim, .. } = &saved.record;
+        let is_hidden = self.hides(entry)?;
+        self.queue.hides_names = is_hidden;
+        let parent = self.level();
+        let path = match &entry.origin {
+            Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
+            _ => joined(&parent.path, &entry.name),
+        };
+        let is_folder = entry.is_folder();
+        let mut level = FolderLevel {
+            saved_id: entry.id,
+            path,
+            is_removed: parent.is_removed,
+            is_added: parent.is_added || entry.own_pin().is_some() && *claim != Claim::Ordinary,
+            is_hidden,
+            place: MergeTarget::Skipped,
+            deferred: Vec::new(),
+        };
+        if !matches!(parent.place, MergeTarget::Skipped) {
+            match Box::pin(self.place(saved, &mut level, may_defer)).await {
+                Err(error) if error.kind().is_deterministic() => {
+                    self.queue.fail(level.path.clone(), &error);
+                    self.note_gap().await?;
+                }
+                placed => placed?,
+            }
+        }
+        self.levels.extend(is_folder.then_some(level));
+        Ok(())
+    }
+
+    async fn place(&mut self, mut saved: SavedEntry, level: &mut FolderLevel, may_defer: bool) -> Result<()> {
+        if has_expired(&mut saved.record) {
+            self.queue.report_change(MergeChange::new(ChangeKind::Expired, &level.path));
+            return self.note_gap().await;
+        }
+        let MatchedName { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
+        let entry = &saved.record.entry;
+        let elsewhere = known.as_ref().filter(|known| known.area() == ROOT || level.is_removed);
+        let has_moved = |known: &&NodePath| {
+            let is_in_place =
+                known.node.folder == self.present_id(saved.record.folder) && known.node.name == entry.name;
+            let is_numbered = twin.as_ref().is_some_and(|twin| twin.id == entry.id);
+            !level.is_removed && !is_in_place && !is_numbered
+        };
+        if let Some(known) = elsewhere.filter(has_moved) {
+            self.queue.report_change(MergeChange::new(ChangeKind::Moved, &level.path).with(known.path()));
+        }
+        if let Some(twin) = twin {
+            if !level.is_removed {
+                level.path = joined(&self.level().path, &twin.name);
+            }
+            if twin.id != entry.id && entry.is_folder() && elsewhere.is_none() {
+                self.folders.insert(entry.id, twin.id);
+            }
+            return self.complete(&twin, &saved, level).await;
+        }
+        if elsewhere.is_some() || saved.is_ancestor {
+            self.note_gap().await?;
+            return match known {
+                Some(known) if !entry.is_folder() => self.heal(&known.node, &saved, &level.path).await,
+                known => {
+                    level.place = MergeTarget::Vacant(Box::new(stand_in(saved, known.as_ref())));
+                    Ok(())
+                }
+            };
+        }
+        let is_numbered = name.text != entry.name;
+        if is_numbered && may_defer && !entry.is_folder() && self.level().deferred.len() < MAX_DEFERRED {
+            self.level().deferred.push(saved);
+            return Ok(());
+        }
+        let to = Box::pin(self.destination()).await?;
+        let mut change = level.reported_change();
+        if is_numbered {
+            level.path = joined(&self.level().path, &name.text);
+            change = MergeChange::new(ChangeKind::Renamed, &change.path).with(level.path.clone());
+        }
+        if let Some(known) = known {
+            if self.keeps_rights(&known, &saved.record, &to)? {
+                return self.bring_back(known.node, &saved, (&to, name), level, change).await;
+            }
+            saved.record.entry.line = new_id()?;
+        }
+        level.place = MergeTarget::At(Box::pin(self.create(saved, &to, name, change)).await?);
+        Ok(())
+    }
+
+    /// The destination of the innermost level. Creates any vacant folders on its path.
+    async fn destination(&mut self) -> Result<Destination> {
+        let mut to = Destination::default();
+        for depth in 0..self.levels.len() {
+            to = match std::mem::replace(&mut self.levels[depth].place, MergeTarget::Skipped) {
+                MergeTarget::At(found) => found,
+                MergeTarget::Vacant(saved) => {
+                    let name = self.find(depth - 1, &saved.record)?.name;
+                    let change = self.levels[depth].reported_change();
+                    Box::pin(self.create(*saved, &to, name, change)).await?
+                }
+                MergeTarget::Skipped => return Err(Error::not_found("its folder could not be restored")),
+            };
+            self.levels[depth].place = MergeTarget::At(to.clone());
+        }
+        Ok(to)
+    }
+
+    /// Puts a saved entry into a folder.
+    async fn create(
+        &mut self,
+        mut saved: SavedEntry,
+        to: &Destination,
+        name: Name,
+        mut change: MergeChange,
+    ) -> Result<Destination> {
+        let handovers = saved.record.handovers(&self.files.tree)?;
+        let mut ops = self.claim(&mut saved).await?;
+        let record = &mut saved.record;
+        let saved_id = record.entry.id;
+        if self.files.tree.node(saved_id)?.is_some() {
+            // A private folder's id must stay in the derived range.
+            record.entry.id = new_id()? | if saved_id >= DERIVED_IDS { DERIVED_IDS } else { 0 };
+        } else if !record.moves.is_empty() {
+            self.moves.push((saved_id, std::mem::take(&mut record.moves)));
+        }
+        record.entry.name.clone_from(&name.text);
+        let entry = &record.entry;
+        if entry.is_folder() && entry.id != saved_id && !saved.is_ancestor {
+            self.folders.insert(saved_id, entry.id);
+        }
+        if entry.access().is_some_and(FolderAccess::is_ownerless) && to.id == ROOT {
+            change = MergeChange::new(ChangeKind::Ownerless, &entry.name);
+        }
+        let mut rebuilds = !saved.is_ancestor;
+        if to.rebuilds || self.level().is_removed || self.rules.dry_run {
+            ops.push(Op::put(to.id, entry.clone(), true)?);
+        } else {
+            ops.extend(self.plan(&IncomingEntry::created(entry.clone()), to, name.clone()).await?);
+            // Quotas are not checked while a folder is rebuilt.
+            rebuilds &= !entry.is_folder() || self.fits(entry.size, to).await?;
+        }
+        ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
+        self.queue.reserve(to.id, name);
+        self.queue.push(ops, Some(change)).await?;
+        Ok(Destination {
+            id: entry.id,
+            access: if to.id == ROOT { entry.access().cloned() } else { to.access.clone() },
+            is_new: true,
+            rebuilds: rebuilds || self.level().is_removed,
+            form: entry.as_folder().map(|folder| folder.form).unwrap_or_default(),
+            is_ordinary: true,
+        })
+    }
+
+    /// The operations that give an entry a free name in a live folder.
+    async fn plan(&mut self, incoming: &IncomingEntry, to: &Destination, name: Name) -> Result<Vec<Op>> {
+        if self.files.tree.node(to.id)?.is_none() {
+            self.queue.flush().await?;
+        }
+        let target = WriteTarget { folder: to.id, name: Some(name), taken: OnConflict::Refuse, merge: false };
+        Ok(self.files.plan(incoming, &target, None)?.0)
+    }
+
+    async fn fits(&mut self, bytes: u64, to: &Destination) -> Result<bool> {
+        let remaining = |files: &Files| {
+            Ok::<_, Error>(files.tree.path_to(to.id)?.and_then(|folder| folder.remaining_quota()))
+        };
+        if remaining(&self.files)?.is_some() {
+            self.queue.flush().await?;
+        }
+        Ok(remaining(&self.files)?.is_none_or(|remaining| bytes <= remaining))
+    }
+
+    /// Moves an entry out of Removed. It keeps its id, so its links and tokens work again.
+    async fn bring_back(
+        &mut self,
+        node: Node,
+        saved: &SavedEntry,
+        (to, name): (&Destination, Name),
+        level: &mut FolderLevel,
+        change: MergeChange,
+    ) -> Result<()> {
+        let mut ops = Vec::new();
+        if !self.rules.dry_run {
+            ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
+            Box::pin(self.files.unmark_added(&node)).await?;
+        }
+        self.queue.reserve(to.id, name);
+        self.queue.push(ops, Some(change)).await?;
+        if node.is_folder() {
+            self.queue.flush().await?;
+        }
+        self.complete(&node, saved, level).await
+    }
+
+    /// Gives an existing entry any settings and content that only the saved one has.
+    async fn complete(&mut self, present: &Node, saved: &SavedEntry, level: &mut FolderLevel) -> Result<()> {
+        if let EntryKind::Folder(folder) = &present.body {
+            let above = match &self.level().place {
+                MergeTarget::At(above) if above.id != ROOT => above.access.clone(),
+                _ => None,
+            };
+            level.place = MergeTarget::At(Destination {
+                id: present.id,
+                access: folder.access.clone().or(above),
+                // An earlier restore may have been interrupted in it.
+                rebuilds: level.is_removed
+                    || present.content.is_some() && present.content == saved.record.entry.content,
+                form: folder.form,
+                ..Destination::default()
+            });
+        }
+        if saved.is_ancestor {
+            return Ok(());
+        }
+        if !level.is_removed {
+            self.restore_settings(present, &saved.record, &level.path).await?;
+        }
+        if !level.is_removed && !level.is_added && !present.is_folder() && present.id != saved.record.entry.id
+        {
+            self.make_ordinary(present).await?;
+        }
+        self.heal(present, saved, &level.path).await
+    }
+
+    /// Marks the innermost folder as modified: an entry was left out, so its saved CID no longer matches.
+    async fn note_gap(&mut self) -> Result<()> {
+        let level = self.level();
+        let MergeTarget::At(to) = &mut level.place else { return Ok(()) };
+        if !to.is_new || !to.rebuilds || level.is_removed {
+            return Ok(());
+        }
+        to.is_new = false;
+        let changed = Op::Set(to.id, EntrySetting::Form(to.form));
+        self.queue.push(vec![changed], None).await
+    }
+
+    async fn finish(mut self: Box<Self>) -> Result<TreeReport> {
+        self.close_levels(0).await?;
+        self.queue.hides_names = false;
+        for (quota, change) in std::mem::take(&mut self.quotas) {
+            self.queue.push(vec![quota], Some(change)).await?;
+        }
+        self.queue.flush().await?;
+        let mut moves = std::mem::take(&mut self.moves);
+        for former in moves.iter_mut().flat_map(|(_, places)| places) {
+            former.folder = self.present_id(former.folder);
+        }
+        if !self.rules.dry_run && self.files.tree.checks_claims()? {
+            for ops in noting_moves(moves) {
+                self.files.commit(ops).await?;
+            }
+        }
+        Ok(TreeReport { folders: self.folders.into_iter().collect(), ..self.queue.finish().await? })
+    }
+}
+
+impl FolderLevel {
+    fn reported_change(&self) -> MergeChange {
+        MergeChange::new(
+            if self.is_removed { ChangeKind::RestoredToRemoved } else { ChangeKind::Restored },
+            &self.path,
+        )
+    }
+}
+
+/// Whether an added entry has already expired. One that is only presumed to be added loses its expiry
+/// instead.
+fn has_expired(record: &mut EntryRecord) -> bool {
+    let Claim::Added(added) = &mut record.claim else { return false };
+    let now = Timestamp::now().secs;
+    added.expires.take_if(|end| *end <= now).is_some() && !added.is_presumed
+}
+
+/// A substitute for a folder that has moved or is only partly restored.
+fn stand_in(mut saved: SavedEntry, known: Option<&NodePath>) -> SavedEntry {
+    let record = &mut saved.record;
+    (record.entry.content, record.entry.keeper, record.claim) = (None, None, Claim::Ordinary);
+    // Use the current permissions, which may have been tightened since the backup.
+    let present = known.and_then(|known| known.node.access());
+    if let (EntryKind::Folder(folder), Some(present)) = (&mut record.entry.body, present) {
+        folder.access = Some(present.clone());
+    }
+    SavedEntry { is_ancestor: true, ..saved }
+}

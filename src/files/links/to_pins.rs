@@ -1,0 +1,142 @@
+//! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and
+//! reads none of it.
+
+use crate::compat;
+use crate::{Files, LinkOptions};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::input::path::Name;
+use pinfold_base::input::raw;
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::{FolderAccess, LinkInfo};
+use pinfold_base::{random, runtime};
+use pinfold_state::tree::{
+    ContentRef, Entry, EntryKind, EntrySetting, Lookup as _, Op, RemovalOrigin, StoredCid, Viewer, LINKED,
+    ROOT,
+};
+use pinfold_state::{links, ClaimShare, Pin, PinMode, ShareLink};
+
+/// The link that an entry represents, if it links to a CID.
+pub(crate) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
+    let EntryKind::Pinned { path, name } = &entry.body else { return None };
+    Some(ShareLink {
+        id: entry.id,
+        cid: entry.cid()?,
+        path: path.clone(),
+        name: name.clone(),
+        made: Timestamp::from_unix_nanos(entry.created),
+        until: Timestamp::from_unix_nanos(entry.expires?),
+    })
+}
+
+fn entry_of(link: &ShareLink, access: Option<FolderAccess>) -> Entry {
+    let cid = StoredCid(link.cid);
+    let made = link.made.unix_nanos();
+    let name = Name::new(&link.name).map_or_else(|_| "shared".to_owned(), |name| name.text);
+    let path = if link.name.is_empty() { link.cid.to_string() } else { link.name.clone() };
+    let body = EntryKind::Pinned { path: link.path.clone(), name: link.name.clone() };
+    Entry {
+        content: Some(ContentRef { cid, dag_size: 0 }),
+        keeper: Some(cid),
+        expires: Some(link.until.unix_nanos()),
+        origin: Some(Box::new(RemovalOrigin { folder: ROOT, path, access, at: made, replaced: false })),
+        ..Entry::new(link.id, &name, body, made)
+    }
+}
+
+impl Files {
+    /// Creates a link to something that is pinned, or to a part of it.
+    #[boxed]
+    pub async fn share_pinned(
+        &self,
+        what: &ContentPath,
+        name: String,
+        options: LinkOptions,
+    ) -> Result<LinkInfo> {
+        self.principal.check_admin("share content by its CID")?;
+        self.check_link(&options)?;
+        if options.upload.is_some() {
+            return Err(Error::invalid("an upload link needs a folder of the file tree: name one"));
+        }
+        let cid =
+            what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
+        self.check_pin(cid).await?;
+        let Some(pin) = self.service.local.find(&cid)? else {
+            return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
+        };
+        let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
+        let made = Timestamp::now().trunc();
+        let link = ShareLink {
+            id: random::id()?,
+            cid,
+            path: names.join("/"),
+            name,
+            made,
+            until: made.plus(options.life),
+        };
+        if self.service.local.has_claims() {
+            self.check_link_limit()?;
+            self.start_link_timer(link.id, link.until, &options).await?;
+            let mut ops = self.claiming(&link, pin).await?;
+            ops.extend(
+                self.link_terms(&options, None).map(|terms| Op::Set(link.id, EntrySetting::Link(terms))),
+            );
+            self.commit(ops).await?;
+        } else {
+            compat::links::create(&self.service.local, link.clone()).await?;
+        }
+        self.audit("created a link to a pin").await;
+        Ok(LinkInfo {
+            by: self.principal.author.shown().filter(|_| self.service.local.has_roles()),
+            password: options.has_password,
+            ..self.service.shown_link(&link)?
+        })
+    }
+
+    /// Turns the links of earlier releases into entries with the same addresses. Links whose pin is gone are
+    /// dropped.
+    pub(crate) async fn convert_links(&self) -> Result<()> {
+        if !self.service.local.has_claims() {
+            return Ok(());
+        }
+        for link in links(&*self.tree.0)? {
+            let mut ops = vec![Op::AdoptLink(link.id)];
+            if let Some(pin) = self.service.local.find(&link.cid)? {
+                ops.extend(self.claiming(&link, pin).await?);
+            }
+            match self.commit(ops).await {
+                // It has just been revoked.
+                Err(error) if error.kind() == Kind::NotFound => {}
+                done => done?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The operations that create a link's entry. They publish nothing, and private content stays private
+    /// after its other claims end.
+    async fn claiming(&self, link: &ShareLink, mut pin: Pin) -> Result<Vec<Op>> {
+        link.check()?;
+        let files = self.clone();
+        let record = pin.clone();
+        let access = runtime::unblock(move || files.access_to(&record)).await?;
+        ClaimShare { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }
+            .describe(&mut pin);
+        let mut ops = self.claim_ops(&Pin { mode: PinMode::Recursive, ..pin })?;
+        ops.push(Op::put(LINKED, entry_of(link, access), true)?);
+        Ok(ops)
+    }
+
+    /// The permissions of a pin that only restricted files need. Blocks.
+    fn access_to(&self, pin: &Pin) -> Result<Option<FolderAccess>> {
+        let mut access = None;
+        if !self.tree.shows(pin, &Viewer::Other)? {
+            self.tree.any_user(&pin.cid, |path| {
+                access = self.tree.access(&path)?;
+                Ok(self.principal.viewer.sees(access.as_ref()))
+            })?;
+        }
+        Ok(access)
+    }
+}

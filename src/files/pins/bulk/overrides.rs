@@ -1,0 +1,25 @@
+//! How the options of an import change an existing pin.
+
+use pinfold_peer::pins::options::PinOptions;
+use pinfold_state::Pin;
+
+/// `old`, with the values of `wanted` for the options that were given. Values that appear only in the list
+/// are ignored, because lists know less about a pin than the cluster does.
+pub(super) fn apply(old: &Pin, wanted: &Pin, options: &PinOptions) -> Pin {
+    let mut pin = old.clone();
+    if !options.keep.name {
+        pin.name.clone_from(&wanted.name);
+    }
+    if !options.keep.replication_min {
+        pin.replication_min = wanted.replication_min;
+    }
+    if !options.keep.replication_max {
+        pin.replication_max = wanted.replication_max;
+    }
+    if options.expire_at.is_some() {
+        pin.expire_at = wanted.expire_at;
+    }
+    let given = wanted.metadata.iter().filter(|(key, _)| options.metadata.contains_key(*key));
+    pin.metadata.extend(given.map(|(key, value)| (key.clone(), value.clone())));
+    pin
+}

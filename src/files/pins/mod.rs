@@ -1,0 +1,23 @@
+//! The pins that keep the content of entries.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `pinning` | pinning a CID that files may have too |
+//! | `unpinning` | ending claims by their CID |
+//! | `bulk` | lists of pins and files |
+//! | `expiry` | ending the claims that have expired |
+//! | `copies` | how many copies files have |
+//! | `review` | the leader makes pins match what their entries need |
+//! | `claim_check` | the leader verifies that a pin covers every entry |
+//! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
+//! | `upgrade` | converting named pins to entries |
+
+pub mod bulk;
+pub(super) mod claim_check;
+mod copies;
+pub(super) mod expiry;
+pub(super) mod pinning;
+mod review;
+mod split;
+mod unpinning;
+mod upgrade;

@@ -1,0 +1,190 @@
+//! The leader makes pins match what their entries need: their numbers of copies, and no content that was
+//! deleted for good.
+
+use crate::Files;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::types::FolderAccess;
+use pinfold_state::tree::{
+    Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors, StoredCid, DISCARDED, REMOVED,
+    ROOT, STAGED,
+};
+use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};
+use std::collections::HashMap;
+
+/// What the entries of a pin need.
+struct PinRequirement {
+    pin: Box<Pin>,
+    /// The required number of copies, if it differs from the current one.
+    factors: Option<ReplicationFactors>,
+    /// It is a folder's pin, and keeps files that want different numbers of copies, or that have left a
+    /// restricted folder.
+    is_mixed: bool,
+    /// It is the pin of a folder that has changed, and may keep files that are gone.
+    is_outdated: bool,
+}
+
+/// A summary of the entries that use a pin.
+#[derive(Default)]
+struct PinUsage {
+    /// One of them needs all of the pin's content.
+    is_whole: bool,
+    has_parts: bool,
+    /// A number of copies is set for one of them.
+    is_explicit: bool,
+    /// One of them has a recorded claim.
+    is_recorded: bool,
+    wanted_copies: Vec<ReplicationFactors>,
+    /// The different permissions that they have.
+    permissions: Vec<Option<FolderAccess>>,
+    /// One of them is in the tree, but not in a folder that has all of the content.
+    has_strays: bool,
+    /// One of its files is in Removed.
+    has_removed: bool,
+    /// The folders that have all of the pin's content, each with its number of copies unless that differs
+    /// within it.
+    whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
+}
+
+impl Files {
+    /// Reviews all pins, if a change has requested that.
+    pub(crate) async fn review(&self) -> Result<()> {
+        let Some(asked) = self.tree.note(LeaderNote::Review)? else { return Ok(()) };
+        let files = self.clone();
+        let judge = move |pin: Result<Pin>| pin.and_then(|pin| files.judge(pin)).transpose();
+        let mut findings = runtime::unblocked(PinReader::new(self.tree.0.clone()).iter().filter_map(judge));
+        let mut batch = OpBatch::default();
+        let mut unfit = Vec::new();
+        while let Some(PinRequirement { pin, factors, is_mixed, is_outdated }) = findings.try_next().await? {
+            if let Some(factors) = factors {
+                self.push(&mut batch, vec![self.recount(&pin, factors, Some(asked.clone()))]).await?;
+            }
+            if is_mixed || is_outdated {
+                unfit.push((pin, is_mixed, is_outdated));
+            }
+        }
+        // Replacing a pin can ask for the next review, so it comes last.
+        self.commit(batch.take()).await?;
+        for (pin, is_mixed, is_outdated) in unfit {
+            if self.is_being_replaced(&pin.cid)? || is_outdated && Box::pin(self.prune(&pin, &asked)).await? {
+                continue;
+            }
+            if is_mixed {
+                self.begin_split(&pin.cid).await?;
+            }
+        }
+        self.commit(vec![Op::Note { note: LeaderNote::Review, from: Some(asked), to: None }]).await?;
+        self.service.placement.request_pass();
+        Ok(())
+    }
+
+    /// Updates one pin's number of copies now, ahead of the pending review.
+    pub(crate) async fn review_now(&self, cid: Cid) -> Result<()> {
+        let Some(asked) = self.tree.note(LeaderNote::Review)? else { return Ok(()) };
+        let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
+        let files = self.clone();
+        match runtime::unblock(move || files.judge(pin)).await? {
+            Some(PinRequirement { pin, factors: Some(factors), .. }) => {
+                self.commit(vec![self.recount(&pin, factors, Some(asked))]).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a folder's pin keeps more, or more copies, than its entries need.
+    pub(crate) async fn is_unfit(&self, cid: &Cid) -> Result<bool> {
+        let Some(pin) = self.service.local.find(cid)? else { return Ok(false) };
+        let files = self.clone();
+        let finding = runtime::unblock(move || files.judge(pin)).await?;
+        Ok(finding.is_some_and(|finding| finding.is_mixed || finding.is_outdated))
+    }
+
+    fn users_of(&self, cid: Cid) -> Result<PinUsage> {
+        let mut users = PinUsage::default();
+        self.tree.any_user(&cid, |path| {
+            let is_part = path.node.cid() != Some(cid) && path.node.preview != Some(StoredCid(cid));
+            let is_in_flux =
+                path.area() == STAGED || path.top().is_some_and(|top| top.terms.claim.is_unpinned());
+            users.has_parts |= is_part;
+            users.is_whole |= !is_part && path.area() != DISCARDED || is_in_flux;
+            if [ROOT, REMOVED].contains(&path.area()) && path.remnant().is_none() {
+                let access = self.tree.access(&path)?;
+                users.permissions.extend((!users.permissions.contains(&access)).then_some(access));
+            }
+            users.has_removed |=
+                is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
+            if path.area() == ROOT {
+                users.is_explicit |= path.copies().is_some();
+                users.is_recorded |= path.node.terms.claim != Claim::Unrecorded;
+                let requested = self.copies(&path);
+                users.wanted_copies.extend((!users.wanted_copies.contains(&requested)).then_some(requested));
+                if let Some(whole) = path.nodes().find(|node| node.cid() == Some(cid)) {
+                    users
+                        .whole_folders
+                        .entry(whole.id)
+                        .or_insert(Some(requested))
+                        .take_if(|known| *known != requested);
+                } else {
+                    users.has_strays = true;
+                }
+            }
+            Ok(false)
+        })?;
+        Ok(users)
+    }
+
+    fn judge(&self, pin: Pin) -> Result<Option<PinRequirement>> {
+        let Some(files) = ClaimShares::of(&self.tree, &pin)?.files else { return Ok(None) };
+        let users = self.users_of(pin.cid)?;
+        let is_own = pin.is_only_filed();
+        let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > crate::now();
+        let may_change = users.has_parts && is_own && !links(&*self.tree.0)?.iter().any(is_open);
+        let requested =
+            users.wanted_copies.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);
+        // Splitting frees nothing while one folder needs all of the content with the highest number.
+        let is_all_needed = users.whole_folders.values().any(|own| *own == Some(requested));
+        // Users who see only the files that were moved out cannot see the folder's pin, so their backups
+        // would miss those files.
+        let is_scattered = pin.name.is_empty() && users.has_strays && users.permissions.len() > 1;
+        // The public network gets all of a pin or none of it, so a removed file would hold back the others.
+        let is_withheld = users.has_removed && users.has_strays && self.service.network.shares_everything();
+        let is_mixed =
+            may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
+        let is_outdated = may_change && !users.is_whole;
+        // The default is a setting of whichever board leads, so it never lowers a number. Nor does it
+        // overrule a `pin add` that an earlier release applied to the file.
+        let factors = if users.is_explicit && (is_own || self.service.local.has_claims()) {
+            requested
+        } else if users.is_explicit || is_own || users.is_recorded {
+            requested.highest(files.copies)
+        } else {
+            files.copies
+        };
+        let factors = (factors != files.copies).then_some(factors);
+        Ok((is_mixed || is_outdated || factors.is_some()).then(|| PinRequirement {
+            pin: Box::new(pin),
+            factors,
+            is_mixed,
+            is_outdated,
+        }))
+    }
+
+    /// Changes a pin's number of copies. All holders stay for now: a copy is dropped only once the others are
+    /// verified. The number is lowered only if the review note still equals `review`.
+    pub(crate) fn recount(&self, pin: &Pin, factors: ReplicationFactors, review: Option<Vec<u8>>) -> Op {
+        let wanted = Pin { replication_min: factors.0, replication_max: factors.1, ..pin.clone() };
+        let holders = if pin.is_everywhere() {
+            self.service.local.holder_ids()
+        } else {
+            self.service.metrics.allocate(&wanted, &pin.allocations, &[]).unwrap_or_default()
+        };
+        let cid = StoredCid(pin.cid);
+        let holders = holders.iter().map(|holder| holder.to_bytes()).collect();
+        if self.service.local.has_claims() {
+            return Op::Recount { cid, factors, holders, review };
+        }
+        Op::Copies { cid, factors, holders }
+    }
+}

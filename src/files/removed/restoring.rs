@@ -1,0 +1,182 @@
+//! Restores entries from Removed.
+
+use super::items::EMPTIED;
+use crate::place::IncomingEntry;
+use crate::{new_id, now, Files, OnConflict, PlacedEntry, WriteTarget};
+use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::AccessLevel;
+use pinfold_state::tree::{
+    Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Op, OwnSettings,
+    RemovalOrigin, REMOVED, ROOT,
+};
+
+/// The operations that copy settings from `old` where `folder` has none. Permissions and quotas are part of
+/// its record instead.
+fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
+    let (own, old) = (OwnSettings::of(folder), OwnSettings::of(old));
+    let settings = [
+        (own.copies.is_none() && old.copies.is_some()).then_some(EntrySetting::Copies(old.copies)),
+        (own.min_boards.is_none() && old.min_boards.is_some())
+            .then_some(EntrySetting::MinBoards(old.min_boards)),
+        (own.keep.is_none() && old.keep.is_some()).then_some(EntrySetting::Keep(old.keep)),
+    ];
+    settings.into_iter().flatten().map(|setting| Op::Set(folder.id, setting)).collect()
+}
+
+impl Files {
+    /// Restores an entry to its original place. A folder merges with one of the same name; otherwise a taken
+    /// name is numbered.
+    #[boxed]
+    pub async fn restore(&self, id: EntryId) -> Result<PlacedEntry> {
+        let path = self.one_removed(id, AccessLevel::Write)?;
+        let folder = Box::pin(self.folder_for(&path)).await?;
+        let node = path.node;
+        let target = WriteTarget { folder, name: None, taken: OnConflict::KeepBoth, merge: false };
+        let mut first = vec![Op::Review];
+        if let Claim::Unpinned(added) = &node.terms.claim {
+            let copies = added.copies.or(node.copies).or(self.copies_at(&target)?);
+            first
+                .push(Box::pin(self.pin_again(&node, added, copies.unwrap_or(self.default_copies()))).await?);
+        }
+        Box::pin(self.unmark_added(&node)).await?;
+        match self.merges_with(&node, folder)? {
+            Some(there) => Box::pin(self.restore_into(node, there)).await,
+            None => self.place(&first, &IncomingEntry::moved(node), &target).await,
+        }
+    }
+
+    /// Makes one of a path's earlier [versions](Files::versions) the current one.
+    #[boxed]
+    pub async fn revert(&self, path: &TreePath, version: EntryId) -> Result<()> {
+        let node = self.one_removed(version, AccessLevel::Write)?.node;
+        self.place(&[Op::Review], &IncomingEntry::moved(node), &self.target(path, OnConflict::Replace)?)
+            .await
+            .map(drop)
+    }
+
+    /// Whether a removed file is restored as a separate file, because its original or a later version still
+    /// exists.
+    pub(crate) fn returns_as_copy(&self, removed: &NodePath, folder: EntryId) -> Result<bool> {
+        let node = &removed.node;
+        if node.folder != REMOVED || node.is_folder() {
+            return Ok(false);
+        }
+        let original =
+            node.terms.remnant.as_ref().map(|remnant| self.tree.path_to(remnant.of)).transpose()?.flatten();
+        let namesake = self.tree.child(folder, &Name::new(&node.name)?.key)?;
+        let latest =
+            self.tree.versions(node.line)?.into_iter().find(|version| version.terms.remnant.is_none());
+        Ok(original.is_some_and(|original| original.area() == ROOT)
+            || namesake.is_some_and(|namesake| namesake.line == node.line)
+            || latest.and_then(|latest| latest.entry.origin).is_some_and(|origin| origin.replaced))
+    }
+
+    /// The existing folder to merge a removed one into. Earlier versions, folders that still have their CID,
+    /// and a token's folder are never merged.
+    fn merges_with(&self, removed: &Node, folder: EntryId) -> Result<Option<Node>> {
+        let roster = self.service.local.accounts().roster()?;
+        let mut scopes = roster.rights.grants.values().filter_map(|grant| grant.scope);
+        let stays_apart = !removed.is_folder()
+            || removed.origin.as_ref().is_some_and(|origin| origin.replaced)
+            || removed.content.is_some()
+            || scopes.any(|scope| scope.folder == removed.id);
+        let there = self.tree.child(folder, &Name::new(&removed.name)?.key)?;
+        Ok(there.filter(|there| !stays_apart && there.is_folder() && there.access() == removed.own_access()))
+    }
+
+    /// Moves the contents of a removed folder into an existing one.
+    async fn restore_into(&self, removed: Node, there: Node) -> Result<PlacedEntry> {
+        let target = |folder: &Node| WriteTarget {
+            folder: folder.id,
+            name: None,
+            taken: OnConflict::KeepBoth,
+            merge: false,
+        };
+        let path = self.folder_of(&target(&there))?.path();
+        let mut pairs = vec![(removed.id, there.clone())];
+        while let Some((from, into)) = pairs.pop() {
+            let mut nodes = self.visible(self.tree.list(from));
+            while let Some((_, node)) = nodes.try_next().await? {
+                match self
+                    .tree
+                    .child(into.id, &node.key)?
+                    .filter(|there| there.is_folder() && node.is_folder())
+                {
+                    Some(there) => pairs.push((node.id, there)),
+                    None => drop(self.place(&[], &IncomingEntry::moved(node), &target(&into)).await?),
+                }
+            }
+        }
+        // The emptied folder stays in Removed, because a rewind needs it.
+        let is_marked = removed.folder == REMOVED && self.service.local.checks_claims();
+        let emptied = is_marked.then_some(Op::Set(removed.id, EntrySetting::Emptied(EMPTIED)));
+        self.commit(emptied.into_iter().chain([Op::Review]).collect()).await?;
+        Ok(PlacedEntry { path, entry: there.entry, existed: true, ..PlacedEntry::default() })
+    }
+
+    /// The folder to restore an entry to: its original one, unless that is gone or has moved to where other
+    /// users read it. Missing ancestors are recreated with their former permissions and settings.
+    async fn folder_for(&self, removed: &NodePath) -> Result<EntryId> {
+        let origin = removed.removed_from().unwrap_or_default();
+        let path = TreePath::parse(&origin.path)?.split()?.0;
+        // Innermost first. The outer ancestors are missing if they were deleted for good.
+        let mut old: Vec<Node> = removed.above.iter().skip(1).rev().cloned().collect();
+        old.extend(self.ancestors_at(origin.folder, origin.at)?);
+        let old_top = old.get(path.0.len().wrapping_sub(1)).map(|top| top.id);
+        let mut missing = path.0.len();
+        let mut folder = None;
+        for (above, ancestor) in old.iter().enumerate().take(missing) {
+            let has_same_readers = |now: &NodePath| {
+                now.access() == origin.access.as_ref() || now.top().map(|top| top.id) == old_top
+            };
+            if let Some(now) =
+                self.tree.path_to(ancestor.id)?.filter(|now| now.area() == ROOT && has_same_readers(now))
+            {
+                (missing, folder) = (above, Some(now.node.id));
+                break;
+            }
+        }
+        let mut folder = folder.unwrap_or(ROOT);
+        for (name, above) in path.0.iter().rev().zip(0..missing).rev() {
+            folder = Box::pin(self.recreate(folder, name, old.get(above), &origin)).await?;
+        }
+        Ok(folder)
+    }
+
+    /// Finds or creates one ancestor, always with its former permissions.
+    async fn recreate(
+        &self,
+        above: EntryId,
+        name: &Name,
+        old: Option<&Node>,
+        origin: &RemovalOrigin,
+    ) -> Result<EntryId> {
+        let removed_top = old.filter(|old| old.origin.as_ref().is_some_and(|origin| origin.folder == ROOT));
+        let access = removed_top.map_or(origin.access.as_ref(), |top| top.access()).filter(|_| above == ROOT);
+        // Look up each name only once: a folder that appears afterwards may have different permissions.
+        let mut there = None;
+        let name = name.or_numbered(true, |name| {
+            there = self.tree.child(above, &name.key)?;
+            Ok(there.as_ref().is_none_or(|there| there.is_folder() && there.access() == access))
+        })?;
+        if let Some(there) = there {
+            return Ok(there.id);
+        }
+        if self.principal.right(access) < AccessLevel::Write {
+            return Err(Error::forbidden(format!(
+                "you may not change {:?}: ask the folder's owner",
+                name.text
+            )));
+        }
+        let quota = old.and_then(|old| old.as_folder()?.quota.or(old.terms.dormant.as_ref()?.quota));
+        let body = EntryKind::Folder(Folder { access: access.cloned(), quota, ..Folder::default() });
+        let folder = Entry::new(new_id()?, &name.text, body, now());
+        let target = WriteTarget { folder: above, name: Some(name), taken: OnConflict::Refuse, merge: false };
+        let (mut ops, _) = self.plan(&IncomingEntry::created(folder.clone()), &target, None)?;
+        ops.extend(old.map(|old| inheriting(&folder, old)).unwrap_or_default());
+        self.commit(ops).await.map(|()| folder.id)
+    }
+}

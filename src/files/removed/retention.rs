@@ -1,0 +1,224 @@
+//! Automatic deletion from Removed: by age, by number of versions, and by quota.
+
+use super::ages::{AgeMarks, RemovalAges};
+use super::items::is_placeholder;
+use crate::Files;
+use futures::TryStreamExt as _;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::runtime;
+use pinfold_base::types::AccessLevel;
+use pinfold_peer::pins::summary::RequestStatus;
+use pinfold_peer::timers::Timers;
+use pinfold_state::timers::TimerTarget;
+use pinfold_state::tree::{
+    EntryId, Lineage, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, Tree, LINKED, REMOVED, ROOT,
+};
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+/// A full board never evicts anything removed more recently than this. It refuses writes instead.
+const MIN_EVICTION_AGE: Duration = Duration::from_secs(48 * 3_600);
+/// November 2026, in nanoseconds since 1970. An earlier removal time must come from an unset clock.
+const EARLIEST_REMOVAL: i64 = 1_793_491_200_000_000_000;
+
+/// The longest time in Removed that a folder can have.
+const MAX_KEEP: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
+
+/// How many lines are traced in one pass over the moves.
+const TRACED_LINES: usize = 2_000;
+
+/// Each version is its removal's log index and time, then its id, so that versions sort in log order whatever
+/// the clocks say.
+type VersionsByLine = HashMap<EntryId, Vec<(u64, i64, EntryId)>>;
+
+/// The versions that each file has beyond its latest `kept`. Blocks.
+fn surplus_versions(tree: &Tree, mut lines: VersionsByLine, kept: usize) -> Result<HashSet<EntryId>> {
+    lines.retain(|_, versions| versions.len() > kept);
+    let mut surplus = HashSet::new();
+    for some in Vec::from_iter(lines.keys().copied()).chunks(TRACED_LINES) {
+        let lineage = Lineage::read(tree, some, None)?;
+        for mut versions in some.iter().filter_map(|line| lines.remove(line)) {
+            versions.sort_unstable();
+            let mut counts = HashMap::<_, usize>::new();
+            for (.., id) in versions.into_iter().rev() {
+                let count = counts.entry(lineage.file_of(id)).or_default();
+                *count += 1;
+                surplus.extend((*count > kept).then_some(id));
+            }
+        }
+    }
+    Ok(surplus)
+}
+
+/// The current time for retention: measured ages and the wall clock.
+#[derive(Clone)]
+pub(crate) struct RetentionClock {
+    pub(crate) marks: AgeMarks,
+    pub(crate) wall: Timestamp,
+}
+
+impl RetentionClock {
+    /// Whether a full board may evict a removed entry.
+    pub(crate) fn may_squeeze(&self, node: &Node) -> bool {
+        !node.terms.retention.is_protected && self.has_passed(node, MIN_EVICTION_AGE)
+    }
+
+    /// Whether something has certainly been in Removed for this long.
+    fn has_passed(&self, node: &Node, time: Duration) -> bool {
+        let index = node.terms.removed_in;
+        // Earlier releases recorded only the date.
+        let is_due = |origin: &RemovalOrigin| {
+            index > 0 || Timestamp::from_unix_nanos(origin.at).plus(time) <= self.wall
+        };
+        self.marks.age(index) >= time && node.origin.as_deref().is_some_and(is_due)
+    }
+}
+
+impl Files {
+    pub(crate) fn or_default(&self, seconds: Option<u64>) -> Duration {
+        seconds.map_or(self.service.local.settings.versions_kept_for, Duration::from_secs)
+    }
+
+    /// How long entries removed from this place can be restored.
+    pub fn keep(&self, place: &NodePath) -> Duration {
+        self.or_default(place.keep())
+    }
+
+    pub(crate) fn check_keep(&self, what: &NodePath, seconds: Option<u64>) -> Result<()> {
+        if !self.principal.manages(what.access()) {
+            self.principal
+                .check_admin("set how long files stay in Removed for a folder that is not their own")?;
+        }
+        if !what.node.is_folder() || seconds > Some(MAX_KEEP.as_secs()) {
+            return Err(Error::invalid(
+                "the time in Removed can only be set on a folder, and can be at most 100 years",
+            ));
+        }
+        Ok(())
+    }
+
+    /// A removed entry's retention: the value at its removal, or its folder's if that has since been raised.
+    fn kept_for(&self, origin: &RemovalOrigin, node: &Node) -> Result<Duration> {
+        let folder = self.tree.path_to(origin.folder)?.filter(|_| node.terms.keep.is_none());
+        let more = folder.and_then(|folder| folder.keep()).max(node.terms.longest_keep);
+        Ok(self.or_default(node.terms.retention.keep).max(Duration::from_secs(more.unwrap_or(0))))
+    }
+
+    pub fn kept_until(&self, origin: &RemovalOrigin, node: &Node) -> Result<Timestamp> {
+        Ok(Timestamp::from_unix_nanos(origin.at).plus(self.kept_for(origin, node)?))
+    }
+
+    pub(crate) async fn marks(&self, ages: &RemovalAges) -> Result<AgeMarks> {
+        let longest =
+            self.tree.area(ROOT)?.terms.longest_keep.max(self.tree.area(REMOVED)?.terms.longest_keep);
+        self.ages(ages, MIN_EVICTION_AGE.max(self.or_default(None)).max(self.or_default(longest))).await
+    }
+
+    /// Forgets the moves and former attributes that no rewind could make use of any more.
+    async fn expire_history(&self, now: &RetentionClock, batch: &mut OpBatch) -> Result<()> {
+        let mut moves = runtime::unblocked(self.tree.moves());
+        while let Some(moved) = moves.try_next().await? {
+            // Expire by age even if the entry is gone, because a remnant may stand in for it.
+            if now.marks.age(moved.index) >= self.or_default(moved.former.keep) {
+                self.push(batch, vec![Op::ForgetMove { index: moved.index, id: moved.id }]).await?;
+            }
+        }
+        let mut attributes = runtime::unblocked(self.tree.former_attributes());
+        while let Some(record) = attributes.try_next().await? {
+            if now.marks.age(record.index) >= self.or_default(record.former.keep) {
+                self.push(batch, vec![Op::ForgetAttributes { id: record.id, index: record.index }]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The folder with a quota that something was removed from, and that quota.
+    fn quota_at(&self, origin: &RemovalOrigin) -> Result<Option<(EntryId, u64)>> {
+        let folder = self.tree.path_to(origin.folder)?.filter(|folder| folder.area() == ROOT);
+        Ok(folder.as_ref().and_then(NodePath::top).and_then(|top| Some((top.id, top.as_folder()?.quota?))))
+    }
+
+    /// Discards links that have ended, and removed things that are too old or too many.
+    pub(crate) async fn expire(&self, ages: &RemovalAges) -> Result<()> {
+        if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_history()? {
+            return Ok(());
+        }
+        let settings = &self.service.local.settings;
+        let now = RetentionClock {
+            marks: self.marks(ages).await?,
+            wall: self.service.local.confirmed_time().await?,
+        };
+        let mut batch = OpBatch::default();
+        let mut links = self.visible(self.tree.list(LINKED));
+        while let Some((_, link)) = links.try_next().await? {
+            let date = link.link_expiry().unwrap_or_default();
+            if link.expires.is_none_or(|end| end <= now.wall.unix_nanos())
+                && !Timers(&self.service.local).is_running(TimerTarget::Link(link.id), date)?
+            {
+                self.push(&mut batch, vec![Op::Discard(link.expected())]).await?;
+            }
+        }
+        self.expire_history(&now, &mut batch).await?;
+        let is_version = |origin: &RemovalOrigin, node: &Node| {
+            origin.replaced
+                && !node.terms.retention.is_protected
+                && !node.terms.claim.is_unpinned()
+                && !is_placeholder(origin, node)
+        };
+        let mut versions = VersionsByLine::new();
+        // A folder's removed files may take up as much space as its quota.
+        let mut used = HashMap::<EntryId, u64>::new();
+        let is_live = |id: EntryId| {
+            self.tree.path_to(id).is_ok_and(|path| path.is_some_and(|path| path.area() == ROOT))
+        };
+        let is_counted = |node: &Node| {
+            !node.terms.retention.is_protected
+                && !node.terms.claim.is_unpinned()
+                && !node.terms.remnant.as_ref().is_some_and(|remnant| is_live(remnant.of))
+        };
+        let mut removed = self.removed();
+        while let Some((origin, node)) = removed.try_next().await? {
+            if let Some((folder, _)) = self.quota_at(&origin)?.filter(|_| is_counted(&node)) {
+                *used.entry(folder).or_default() += node.size;
+            }
+            if is_version(&origin, &node) {
+                versions.entry(node.line).or_default().push((node.terms.removed_in, origin.at, node.id));
+            }
+        }
+        let (tree, kept) = (self.tree.clone(), settings.versions_kept as usize);
+        let surplus = runtime::unblock(move || surplus_versions(&tree, versions, kept)).await?;
+        let mut removed = self.set_aside(REMOVED, AccessLevel::Read);
+        while let Some((origin, node)) = removed.try_next().await? {
+            let is_surplus = surplus.contains(&node.id)
+                || settings.versions_kept == 0
+                    && is_placeholder(&origin, &node)
+                    && !node.terms.retention.is_protected;
+            let quota = if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin)? };
+            let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
+                && now.has_passed(&node, MIN_EVICTION_AGE);
+            // The entry was removed by a board whose clock was unset. Stamp it with the current time.
+            if origin.at < EARLIEST_REMOVAL && crate::now() >= EARLIEST_REMOVAL {
+                self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])
+                    .await?;
+            } else if (is_surplus || is_over_quota || now.has_passed(&node, self.kept_for(&origin, &node)?))
+                && self.is_dispensable(&origin, &node).await?
+            {
+                if let Some(used) = quota.and_then(|(folder, _)| used.get_mut(&folder)) {
+                    *used = used.saturating_sub(node.size);
+                }
+                self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
+            }
+        }
+        self.commit(batch.take()).await
+    }
+
+    /// An older version stays until what replaced it has its copies.
+    pub(crate) async fn is_dispensable(&self, origin: &RemovalOrigin, node: &Node) -> Result<bool> {
+        match self.tree.child(origin.folder, &Name::new(&node.name)?.key)?.filter(|_| origin.replaced) {
+            Some(current) => Ok(self.replica_summary(&current).await?.status == RequestStatus::Pinned),
+            None => Ok(true),
+        }
+    }
+}

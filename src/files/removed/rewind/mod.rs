@@ -1,0 +1,108 @@
+//! Taking a folder back to an earlier time. See decision 43.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `timeline` | where each entry was then, and what can stand for it now |
+//! | `plan` | the steps from the present tree to that one, within the quotas |
+//!
+//! Planning changes nothing. A step that is refused holds up only those that depend on it.
+
+mod plan;
+mod timeline;
+
+use crate::{now, Files};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, boxed};
+use pinfold_base::types::{RewindReport, SkippedPath};
+use pinfold_state::tree::{Lookup as _, NodePath, Op, OpBatch, REMOVED};
+use plan::{PlannedStep, RewindPlan};
+
+/// Maximum steps, and maximum skipped paths, in a report.
+const MAX_LISTED: usize = 1_000;
+
+impl Files {
+    /// Puts back the entries that were removed, replaced or moved since `to`, and removes those added or
+    /// restored since. Entries moved in from elsewhere stay.
+    #[boxed]
+    pub async fn rewind(&self, folder: &NodePath, to: Timestamp, is_dry_run: bool) -> Result<RewindReport> {
+        self.check_write(folder)?;
+        if !folder.node.is_folder() {
+            return Err(Error::invalid(format!(
+                "{:?} is a file: restore one of its versions instead",
+                folder.path()
+            )));
+        }
+        let (files, top) = (self.clone(), folder.clone());
+        let RewindPlan { mut steps, mut skipped } =
+            runtime::unblock(move || plan::plan(&files, top, to.unix_nanos())).await?;
+        if !is_dry_run && !steps.is_empty() {
+            // All steps share one timestamp. An entry that leaves a returning folder then never counts as
+            // having been at the destination, and stays hidden from the tokens there.
+            let at_once = Files { fixed_time: Some(now()), ..self.clone() };
+            // Retry refused steps once, because a later step may have freed the space that they need.
+            let (mut done, refused) = Box::pin(at_once.take_steps(steps)).await?;
+            let (late, refused) =
+                Box::pin(at_once.take_steps(refused.into_iter().map(|(step, _)| step).collect())).await?;
+            done.extend(late);
+            steps = done;
+            skipped.extend(
+                refused
+                    .into_iter()
+                    .map(|(step, why)| SkippedPath { path: step.path, reason: why.message().to_owned() }),
+            );
+            self.commit(vec![Op::Review]).await?;
+        }
+        let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(PlannedStep::shown).collect();
+        Ok(RewindReport {
+            restored: steps
+                .iter()
+                .map(|step| u64::from(step.returning.is_some() || step.resets_attributes))
+                .sum(),
+            removed: steps.iter().map(|step| step.removed_files).sum(),
+            unlisted: (listed.len().saturating_sub(MAX_LISTED) + skipped.len().saturating_sub(MAX_LISTED))
+                as u64,
+            steps: listed.into_iter().take(MAX_LISTED).collect(),
+            skipped: skipped.into_iter().take(MAX_LISTED).collect(),
+        })
+    }
+
+    /// Returns the steps that were taken, and those that the state has refused.
+    async fn take_steps(
+        &self,
+        steps: Vec<PlannedStep>,
+    ) -> Result<(Vec<PlannedStep>, Vec<(PlannedStep, Error)>)> {
+        let (mut done, mut refused) = (Vec::new(), Vec::new());
+        let mut steps = steps.into_iter().peekable();
+        while steps.peek().is_some() {
+            let (mut batch, mut waiting) = (OpBatch::default(), Vec::new());
+            while let Some(mut step) = steps.next_if(|_| !batch.is_full()) {
+                Box::pin(self.prepare_step(&mut step)).await?;
+                batch.push(step.ops.clone());
+                waiting.push(step);
+            }
+            let refusals =
+                self.commit_each(batch.take(), waiting.iter().map(|step| step.ops.len()).collect()).await?;
+            for (step, refusal) in waiting.into_iter().zip(refusals) {
+                match refusal {
+                    Some(error) => refused.push((step, error)),
+                    None => done.push(step),
+                }
+            }
+        }
+        Ok((done, refused))
+    }
+
+    /// Prepares an entry's return as for any move or restore: clears public marks and stages a remnant.
+    async fn prepare_step(&self, step: &mut PlannedStep) -> Result<()> {
+        let Some(returning) = &mut step.returning else { return Ok(()) };
+        let Some(from) = self.tree.path_to(returning.id)? else { return Ok(()) };
+        if from.area() == REMOVED {
+            self.unmark_added(&from.node).await?;
+        }
+        if std::mem::take(&mut returning.leaves_remnant) {
+            step.ops.extend(self.stage_remnant(&from).await?.0);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,517 @@
+//! Where each entry was at a time, and what can stand for it now: the entry itself, or its copy in a remnant.
+//!
+//! Entries are identified by their original ids, even if only a copy is left. All calls block.
+
+use crate::rights::moving::{readers, PlaceSettings};
+use crate::{joined, Files};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath};
+use pinfold_base::types::{AccessLevel, FolderAccess};
+use pinfold_state::tree::{
+    fits_at, opens_wider, EntryId, EntrySetting, FormerPlace, Lookup as _, Node, NodePath, Op, RemovalOrigin,
+    Viewer, REMOVED, ROOT,
+};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+
+/// An entry's relation to the rewound folder at the target time.
+#[derive(Clone)]
+pub(super) enum PastState {
+    /// The entry was in the folder, at this place.
+    Kept(Rc<PastPlace>),
+    /// The entry was somewhere else, or cannot be restored.
+    Elsewhere,
+    /// It did not exist, or was in Removed.
+    Absent,
+}
+
+/// An entry's former place, and the node that will occupy it.
+pub(super) struct PastPlace {
+    pub(super) node: Node,
+    /// XOR mask from the ids of `node` and its contents to those of the original entries.
+    pub(super) mask: EntryId,
+    pub(super) path: String,
+    /// The top-level folder of this place, which may be the node itself.
+    pub(super) top: EntryId,
+    pub(super) return_trip: Option<Box<ReturnTrip>>,
+    access: Option<FolderAccess>,
+    keep: Option<u64>,
+    depth: usize,
+}
+
+/// How a displaced entry gets back to its former place.
+pub(super) struct ReturnTrip {
+    pub(super) former: FormerPlace,
+    /// Its present path and top-level folder, unless it is in Removed.
+    pub(super) from: Option<(String, EntryId)>,
+    pub(super) leaves_remnant: bool,
+}
+
+pub(super) struct Timeline<'f> {
+    files: &'f Files,
+    time: i64,
+    /// The places of the entries that have moved since; `None` for those that were in Removed.
+    past: HashMap<EntryId, Option<FormerPlace>>,
+    /// The masks of the remnants left since the target time, by moved entry. `folder_remnants` has those of
+    /// folders.
+    remnants: HashMap<EntryId, Vec<EntryId>>,
+    folder_remnants: Vec<EntryId>,
+    /// Newer folders that count as old, because they hold older entries of which no earlier place is known.
+    adopted: HashSet<EntryId>,
+    /// Version lines that began after the target time, when a version was restored as a copy.
+    copied_lines: HashSet<EntryId>,
+    /// Whether the rewound folder has moved to another top-level folder since.
+    has_changed_top: bool,
+    fates: HashMap<EntryId, PastState>,
+    /// The entries that cannot be restored: former folder, name, path and reason.
+    pub(super) lost: Vec<(EntryId, Name, String, Error)>,
+}
+
+fn former_of(node: &Node, origin: Option<&RemovalOrigin>, mask: EntryId) -> FormerPlace {
+    FormerPlace {
+        until: origin.map_or(i64::MAX, |origin| origin.at),
+        folder: origin.map_or(node.folder ^ mask, |origin| origin.folder),
+        name: node.name.clone(),
+        line: node.line,
+        keep: None,
+        restored: None,
+        settings: None,
+        copy_of: None,
+    }
+}
+
+impl<'f> Timeline<'f> {
+    pub(super) fn read(files: &'f Files, top: &NodePath, time: i64) -> Result<Timeline<'f>> {
+        let top_then = files.ancestors_at(top.node.id, time)?.pop().map(|folder| folder.id);
+        let (past, remnants, folder_remnants, adopted, copied_lines, lost) = Default::default();
+        let place = PastPlace {
+            node: top.node.clone(),
+            mask: 0,
+            path: top.path(),
+            top: top.top().map_or(ROOT, |top| top.id),
+            return_trip: None,
+            access: top.access().cloned(),
+            keep: top.keep(),
+            depth: top.above.len(),
+        };
+        let has_changed_top = top_then.is_some_and(|then| then != place.top);
+        let fates = HashMap::from([(top.node.id, PastState::Kept(Rc::new(place)))]);
+        let mut timeline = Timeline {
+            files,
+            time,
+            past,
+            remnants,
+            folder_remnants,
+            adopted,
+            copied_lines,
+            has_changed_top,
+            fates,
+            lost,
+        };
+        let (mut copies, mut copied) = (Vec::new(), HashSet::new());
+        for moved in files.tree.moves() {
+            let moved = moved?;
+            let FormerPlace { copy_of, until, .. } = moved.former;
+            if copied.remove(&moved.id) {
+                timeline.copied_lines.insert(moved.former.line);
+            }
+            // The settings are recorded when the line changes.
+            if moved.former.restored > Some(time) && moved.former.settings.is_some() {
+                copied.insert(moved.id);
+            }
+            copies.extend(copy_of.filter(|_| until > time).map(|original| (until, original, moved.id)));
+            if moved.former.left_at() > time {
+                let settings = moved.former.settings.clone();
+                let first = timeline.past.entry(moved.id).or_insert((until > time).then_some(moved.former));
+                // Only a move that replaces something records the settings, and it need not be the first.
+                if let Some(first) = first.as_mut().filter(|first| first.settings.is_none()) {
+                    first.settings = settings;
+                }
+            }
+        }
+        for id in copied {
+            timeline.copied_lines.extend(files.tree.node(id)?.map(|copy| copy.line));
+        }
+        // A restore from a backup can have put older entries into newer folders.
+        let places: Vec<_> =
+            timeline.past.iter().filter_map(|(id, past)| Some((*id, past.as_ref()?.folder))).collect();
+        for (id, folder) in places {
+            if files.tree.node(id)?.is_some_and(|node| node.created <= time) {
+                timeline.adopt(folder)?;
+            }
+        }
+        timeline.read_removed()?;
+        copies.sort_unstable();
+        for (made, original, copy) in copies.into_iter().rev() {
+            timeline.settle_twins(original, copy, made, top.nodes().any(|folder| folder.id == copy))?;
+            timeline.fates.retain(|id, _| *id == top.node.id);
+            timeline.lost.clear();
+        }
+        Ok(timeline)
+    }
+
+    /// Treats only one of an entry and its restored remnant as having existed. The original wins if it can
+    /// return, unless the copy is being rewound.
+    fn settle_twins(&mut self, original: EntryId, copy: EntryId, made: i64, is_rewound: bool) -> Result<()> {
+        // Nothing is recorded of an original that is deleted for good.
+        let Some(past) = self.past.get(&original).cloned() else { return Ok(()) };
+        let is_missing = match &past {
+            Some(_) if is_rewound => true,
+            Some(former) => {
+                matches!(
+                    (self.past_state(original)?, self.past_state(former.folder)?),
+                    (PastState::Elsewhere, PastState::Kept(_))
+                )
+            }
+            None => false,
+        };
+        if !is_missing {
+            self.past.insert(copy, None);
+            return Ok(());
+        }
+        self.past.extend([(original, None), (copy, past)]);
+        // The copy inherits the original's moves from before it was made.
+        let mask = original ^ copy;
+        let earlier = self
+            .past
+            .iter()
+            .filter(|(id, _)| **id != copy)
+            .filter_map(|(id, past)| Some((*id, past.clone()?)));
+        for (id, former) in earlier.filter(|(_, former)| former.until <= made).collect::<Vec<_>>() {
+            let has_twin = |id: EntryId| self.files.tree.node(id ^ mask).map(|twin| twin.is_some());
+            let inside =
+                has_twin(former.folder)?.then_some(FormerPlace { folder: former.folder ^ mask, ..former });
+            match (has_twin(id)?, inside) {
+                (true, Some(inside)) => self.past.extend([(id, None), (id ^ mask, Some(inside))]),
+                (true, None) => self.past.extend([(id ^ mask, None)]),
+                (false, inside) => self.past.extend(inside.map(|inside| (id, Some(inside)))),
+            }
+        }
+        Ok(())
+    }
+
+    fn read_removed(&mut self) -> Result<()> {
+        let tree = &self.files.tree;
+        let mut newer = Vec::new();
+        for item in tree.list(REMOVED) {
+            let item = item?.1;
+            let Some(origin) = item
+                .origin
+                .as_deref()
+                .filter(|origin| origin.at > self.time && !item.terms.claim.is_unpinned())
+            else {
+                continue;
+            };
+            let id = item.terms.remnant.as_ref().map_or(item.id, |remnant| remnant.of);
+            if id != item.id {
+                self.remnants.entry(id).or_default().push(id ^ item.id);
+                self.folder_remnants.extend(item.is_folder().then_some(id ^ item.id));
+            }
+            if item.created > self.time {
+                newer.extend((item.is_folder() && id == item.id).then_some(item));
+            } else if let Entry::Vacant(unrecorded) = self.past.entry(id) {
+                unrecorded.insert(Some(former_of(&item, Some(origin), 0)));
+                self.adopt(origin.folder)?;
+            }
+        }
+        for folder in newer {
+            let mut unrecorded = tree
+                .walk(folder.id)
+                .only(|node| node.created > self.time || !self.past.contains_key(&node.id));
+            let has_older =
+                unrecorded.find(|found| !found.as_ref().is_ok_and(|(_, node)| node.created > self.time));
+            drop(unrecorded);
+            if has_older.transpose()?.is_some() {
+                self.adopt(folder.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Treats a folder and its ancestors as older than the target time.
+    fn adopt(&mut self, mut id: EntryId) -> Result<()> {
+        while let Some(folder) =
+            self.files.tree.node(id)?.filter(|folder| folder.created > self.time && self.adopted.insert(id))
+        {
+            if let Some(origin) = folder.origin.as_deref() {
+                self.past.entry(id).or_insert(Some(former_of(&folder, Some(origin), 0)));
+            }
+            id = folder.origin.as_ref().map_or(folder.folder, |origin| origin.folder);
+        }
+        Ok(())
+    }
+
+    /// The entries moved or removed since the target time, in a deterministic order.
+    pub(super) fn displaced(&self) -> Vec<EntryId> {
+        let mut ids: Vec<EntryId> = self.past.keys().copied().collect();
+        ids.sort_unstable();
+        ids
+    }
+
+    pub(super) fn has_moved(&self, id: EntryId) -> bool {
+        self.past.contains_key(&id)
+    }
+
+    /// The operation that restores a time and mode overwritten by an append-only token. `mask` maps a copy to
+    /// its original.
+    pub(super) fn old_attributes(&self, node: &Node, mask: EntryId) -> Result<Option<Op>> {
+        let then = self.files.tree.attributes_at(node.id ^ mask, self.time)?;
+        let then = then.filter(|then| (then.modified, then.mode) != (node.modified, node.mode));
+        Ok(then.map(|then| {
+            Op::Set(node.id, EntrySetting::Attributes { modified: then.modified, mode: then.mode })
+        }))
+    }
+
+    pub(super) fn is_newer(&self, node: &Node) -> bool {
+        node.created > self.time && !self.adopted.contains(&node.id)
+    }
+
+    /// Whether a newer file replaced one that existed, or may have existed, at the target time and has been
+    /// permanently deleted.
+    pub(super) fn has_lost_predecessor(&self, file: &Node) -> Result<bool> {
+        if file.line == file.id || self.copied_lines.contains(&file.line) || is_clutter(&file.name) {
+            return Ok(false);
+        }
+        let versions = self.files.tree.versions(file.line)?;
+        Ok(
+            match versions
+                .iter()
+                .filter(|version| version.created <= self.time)
+                .max_by_key(|version| version.created)
+            {
+                Some(last) => {
+                    last.origin.as_ref().is_some_and(|origin| origin.replaced && origin.at <= self.time)
+                }
+                None => self.files.tree.node(file.line)?.is_none(),
+            },
+        )
+    }
+
+    pub(super) fn past_state(&mut self, id: EntryId) -> Result<PastState> {
+        // Resolve ancestors first. The provisional state breaks cycles, which expired records can cause.
+        let mut open = Vec::new();
+        let mut next = id;
+        while !self.fates.contains_key(&next) {
+            self.fates.insert(next, PastState::Elsewhere);
+            let candidates = self.candidates(next)?;
+            match self.place(next, &candidates)? {
+                _ if next == ROOT => {}
+                Some(former) => {
+                    let entry = std::mem::replace(&mut next, former.folder);
+                    open.push((entry, former, candidates));
+                }
+                None => drop(self.fates.insert(next, PastState::Absent)),
+            }
+        }
+        let mut fate = self.fates[&next].clone();
+        while let Some((id, former, candidates)) = open.pop() {
+            if let PastState::Kept(folder) = &fate {
+                fate = self.choose(&folder.clone(), former, candidates)?;
+            }
+            self.fates.insert(id, fate.clone());
+        }
+        Ok(fate)
+    }
+
+    /// The entry itself, then its copies, oldest first, each with its mask.
+    fn candidates(&self, id: EntryId) -> Result<Vec<(NodePath, EntryId)>> {
+        let own = self.remnants.get(&id).into_iter().flatten();
+        let mut found = Vec::new();
+        for mask in [0].iter().chain(own).chain(&self.folder_remnants) {
+            let is_there =
+                |path: &NodePath| path.is_promised() && found.iter().all(|(_, known)| known != mask);
+            let path = self.files.tree.path_to(id ^ mask)?.filter(is_there);
+            found.extend(path.map(|path| (path, *mask)));
+        }
+        Ok(found)
+    }
+
+    /// Where an entry was; `None` if it was nowhere in the tree.
+    fn place(&self, id: EntryId, candidates: &[(NodePath, EntryId)]) -> Result<Option<FormerPlace>> {
+        let first = candidates.first();
+        let mut former = match (self.past.get(&id), first) {
+            (_, Some((path, _))) if self.is_newer(&path.node) => None,
+            (Some(past), _) => past.clone(),
+            (None, Some((path, mask))) if path.node.folder != REMOVED => {
+                Some(former_of(&path.node, None, *mask))
+            }
+            (None, _) => None,
+        };
+        // If the entry's folder was permanently deleted, use a restored copy of that folder.
+        let origin = first.and_then(|(path, _)| path.node.origin.as_ref());
+        if let Some((former, origin)) =
+            former.as_mut().zip(origin).filter(|(former, origin)| former.folder == origin.folder)
+        {
+            if self.candidates(former.folder)?.is_empty() {
+                let tree = &self.files.tree;
+                let copy = tree.descend(tree.root()?, &TreePath::parse(&origin.path)?.split()?.0)?;
+                former.folder = copy
+                    .filter(|copy| copy.node.line == former.folder)
+                    .map_or(former.folder, |copy| copy.node.id);
+            }
+        }
+        Ok(former)
+    }
+
+    /// Picks the candidate that takes an entry's place in a folder.
+    fn choose(
+        &mut self,
+        folder: &PastPlace,
+        mut former: FormerPlace,
+        candidates: Vec<(NodePath, EntryId)>,
+    ) -> Result<PastState> {
+        let mut refusal = None;
+        let is_displaced = former.until != i64::MAX;
+        if is_displaced && !self.knows_name(&former, &candidates)? {
+            // If the caller could not see the former name, an entry that was only renamed keeps its current
+            // one.
+            match candidates.iter().find(|(node_path, _)| node_path.node.folder == folder.node.id) {
+                Some((node_path, _)) => former.name.clone_from(&node_path.node.name),
+                None => return Ok(PastState::Elsewhere),
+            }
+        }
+        let has_remnant = candidates.iter().any(|(_, mask)| *mask != 0);
+        for (node_path, mask) in candidates.iter().filter(|(_, mask)| is_displaced || *mask == folder.mask) {
+            let is_top = folder.node.id == ROOT;
+            let own = former.settings.as_ref().map_or(node_path.node.own_access(), |own| own.access.as_ref());
+            let access = if is_top { own.cloned() } else { folder.access.clone() };
+            // Skip silently, so that nothing is revealed about a folder that the caller may not change.
+            if self.files.principal.right(access.as_ref()) < AccessLevel::Write {
+                continue;
+            }
+            let mut place = PastPlace {
+                node: node_path.node.clone(),
+                mask: *mask,
+                path: joined(&folder.path, &former.name),
+                top: if is_top { node_path.node.id } else { folder.top },
+                return_trip: None,
+                access,
+                keep: former
+                    .settings
+                    .as_ref()
+                    .map_or(node_path.node.terms.keep, |own| own.keep)
+                    .or(folder.keep),
+                depth: folder.depth + 1,
+            };
+            if node_path.node.folder == folder.node.id && node_path.node.name == former.name {
+                return Ok(PastState::Kept(Rc::new(place)));
+            }
+            match self.judge(node_path, &place, folder, has_remnant) {
+                Ok(leaves_remnant) => {
+                    let from = node_path
+                        .top()
+                        .filter(|_| node_path.area() == ROOT)
+                        .map(|top| (node_path.path(), top.id));
+                    place.return_trip = Some(Box::new(ReturnTrip { former, from, leaves_remnant }));
+                    return Ok(PastState::Kept(Rc::new(place)));
+                }
+                Err(error) if error.kind().is_deterministic() => refusal = refusal.or(Some(error)),
+                Err(error) => return Err(error),
+            }
+        }
+        // For a deleted entry, the records do not show whether it existed yet or, at the top level, who could
+        // see it.
+        let is_known = refusal.is_some() || candidates.is_empty() && folder.node.id != ROOT;
+        if is_known {
+            let why = refusal.unwrap_or_else(|| Error::not_found("it was deleted for good"));
+            self.lost.push((
+                folder.node.id,
+                Name::new(&former.name)?,
+                joined(&folder.path, &former.name),
+                why,
+            ));
+        }
+        Ok(PastState::Elsewhere)
+    }
+
+    /// Whether the caller can see an entry under its former name, or could when it left that place.
+    fn knows_name(&self, former: &FormerPlace, candidates: &[(NodePath, EntryId)]) -> Result<bool> {
+        let (files, principal) = (self.files, &self.files.principal);
+        if principal.viewer == Viewer::Board {
+            return Ok(true);
+        }
+        let saw = |top: &Node| -> Result<bool> {
+            Ok(principal.sees(files.move_history()?.access_at(&files.tree, top, former.until)?.as_ref()))
+        };
+        // At the top level an entry's own permissions decide.
+        if former.folder == ROOT {
+            let renamed = candidates.first().filter(|(path, _)| path.node.name != former.name);
+            return renamed.map_or(Ok(true), |(path, _)| saw(&path.node));
+        }
+        let mut was_hidden = false;
+        for (path, _) in candidates {
+            if path.node.name == former.name && files.right(path)? >= AccessLevel::Read {
+                return Ok(true);
+            }
+            // Its folder may have been opened since.
+            was_hidden |= path.node.origin.as_ref().is_some_and(|origin| {
+                origin.folder == former.folder && !principal.sees(origin.access.as_ref())
+            });
+        }
+        let above = files.ancestors_at(former.folder, former.until)?;
+        let Some(top) = above.last().filter(|_| !was_hidden) else { return Ok(false) };
+        Ok(files.move_history()?.folder_at(&files.tree, top, former.until)? == ROOT
+            && principal.sees(top.own_access())
+            && saw(top)?
+            && principal.scope.is_none_or(|scope| above.iter().any(|folder| folder.id == scope.folder)))
+    }
+
+    /// Refuses a move back that the caller may not make. Otherwise returns whether it leaves a remnant.
+    fn judge(&self, from: &NodePath, to: &PastPlace, folder: &PastPlace, has_remnant: bool) -> Result<bool> {
+        let files = self.files;
+        if !files.may_write(from)? {
+            return Err(Error::forbidden(
+                "it has been moved or removed where you may not change it: ask an admin",
+            ));
+        }
+        if from.area() == ROOT {
+            files.check_movable(from, folder.node.id)?;
+        }
+        // Entries that arrived since are moved out by their own steps, so they do not count towards the
+        // depth.
+        let stays = |node: &Node| !self.is_newer(node) && !self.has_moved(node.id ^ to.mask);
+        if !fits_at(&files.tree, &from.node, to.depth, stays)? {
+            return Err(too_deep());
+        }
+        if opens_wider(readers(from), to.access.as_ref()) && !self.may_open(from, to, has_remnant)? {
+            return Err(Error::forbidden(
+                "more people would see it there than can see it now: move or restore it yourself",
+            ));
+        }
+        files.judge_move(
+            from,
+            &PlaceSettings { access: to.access.as_ref(), keep: to.keep, folder_keep: folder.keep },
+        )
+    }
+
+    /// Whether an entry may return to a place with more readers. It may if they could read all of it then, or
+    /// were granted access since.
+    fn may_open(&self, from: &NodePath, to: &PastPlace, has_remnant: bool) -> Result<bool> {
+        let top = match from.removed_from() {
+            Some(origin) if origin.folder != ROOT => self.files.ancestors_at(origin.folder, origin.at)?.pop(),
+            _ => from.top().cloned(),
+        };
+        let is_own_top = to.top == from.node.id;
+        if !is_own_top && top.is_some_and(|top| top.id ^ to.mask == to.top || top.id == to.top) {
+            // Newer contents would go to Removed with the wider permissions.
+            let mut below = self.files.tree.walk(from.node.id);
+            let newer = below.find(|found| !found.as_ref().is_ok_and(|(_, node)| !self.is_newer(node)));
+            return Ok(newer.transpose()?.is_none());
+        }
+        if self.has_changed_top {
+            return Ok(false);
+        }
+        // Earlier releases dropped the rights of a folder that left the top level, and left no remnant.
+        if is_own_top && from.node.is_folder() && !has_remnant {
+            return Ok(false);
+        }
+        for found in self.files.tree.walk(from.node.id) {
+            let node = found?.1;
+            if node.created > self.time || self.has_moved(node.id ^ to.mask) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

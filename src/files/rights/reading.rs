@@ -1,0 +1,187 @@
+//! The APIs' only access to blocks: through an entry that the caller has looked up, or by CIDs checked here.
+
+use super::access::{cids_in, private_content};
+use crate::Files;
+use cid::Cid;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, boxed};
+use pinfold_ipfs::unixfs::BlockGetter;
+use pinfold_ipfs::{slow_disk, Ipfs};
+use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
+use pinfold_state::tree::{EntryId, Lookup as _, Node, Viewer, REMOVED, ROOT};
+use pinfold_state::{Command, Event};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+
+/// An index of the files inside uploaded folders that are restricted or removed. They have no pins of their
+/// own, so the state cannot find them by their CIDs. The index is built when someone who may not see
+/// everything asks for a CID that is not pinned.
+#[derive(Default)]
+pub(crate) struct BundledFiles {
+    /// The log position at which the index was last known to be current.
+    checked: Option<LogPosition>,
+    /// The folders that it was built from, with their bytes and files.
+    folders: Vec<(EntryId, u64, u64)>,
+    hasher: RandomState,
+    /// By the hash of their content, sorted.
+    entries: Vec<(u64, EntryId)>,
+}
+
+fn has_content(node: &Node, cid: &Cid) -> bool {
+    node.cid().is_some_and(|own| own.hash() == cid.hash())
+}
+
+impl Files {
+    /// Reads the content of an entry, and of those below it.
+    pub fn reader(&self, _found: &Node) -> Result<Arc<dyn BlockGetter>> {
+        slow_disk::reader(self.service.local.ipfs())
+    }
+
+    /// The IPFS node, for a request whose CIDs all appear in `texts`.
+    #[boxed]
+    pub async fn ipfs_for(&self, texts: &[String]) -> Result<Arc<dyn Ipfs>> {
+        self.principal.check_unlimited()?;
+        self.check_contents(texts).await?;
+        slow_disk::wait_for_store(&**self.service.local.ipfs()).await;
+        Ok(self.service.local.ipfs().clone())
+    }
+
+    /// As [`Files::check_named`], but also for what is inside uploaded folders. That can take a walk through
+    /// the tree.
+    #[boxed]
+    pub async fn check_contents(&self, texts: &[String]) -> Result<()> {
+        for cid in texts.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
+            self.check_content(cid).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses CIDs that [`Files::check_contents`] would have to search the tree for, which is too slow for
+    /// every block of a pin.
+    #[boxed]
+    pub async fn check_without_search(&self, cids: Vec<Cid>) -> Result<()> {
+        let files = self.clone();
+        let check =
+            move |cid: &Cid| if files.needs_search(cid)? { Err(private_content(cid)) } else { Ok(()) };
+        runtime::unblock(move || cids.iter().try_for_each(check)).await
+    }
+
+    /// Reads the blocks of these CIDs for a backup. It gives up on a block as soon as no reachable board has
+    /// it.
+    #[boxed]
+    pub async fn backup_reader(&self, cids: &[String]) -> Result<Arc<dyn BlockGetter>> {
+        let blocks = self.ipfs_for(cids).await?.block_reader(true)?;
+        Ok(self.service.placement.only_stored(blocks))
+    }
+
+    /// The CIDs of the visible files that a pin keeps.
+    pub fn files_of_pin(&self, pin: Cid) -> BoxStream<'static, Result<Cid>> {
+        let files = self.clone();
+        let mut after = None;
+        let mut next_page = move || -> Result<Option<_>> {
+            let ids = files.tree.users(&pin, after, Command::MAX_BATCH)?;
+            let Some(last) = ids.last() else { return Ok(None) };
+            after = Some(*last);
+            let mut cids = Vec::new();
+            for id in ids {
+                let Some(file) = files.tree.path_to(id)?.filter(|file| !file.node.is_folder()) else {
+                    continue;
+                };
+                let is_visible = files.principal.sees(files.tree.access(&file)?.as_ref());
+                cids.extend(file.node.cid().filter(|_| is_visible).map(Ok));
+            }
+            Ok(Some(stream::iter(cids)))
+        };
+        runtime::unblocked(std::iter::from_fn(move || next_page().transpose())).try_flatten().boxed()
+    }
+
+    /// Refuses the CID of something that the viewer may not see, even if it is inside an uploaded folder.
+    pub(crate) async fn check_content(&self, cid: Cid) -> Result<()> {
+        self.check_cid(&cid)?;
+        if self.principal.viewer == Viewer::Board || self.service.local.find(&cid)?.is_some() {
+            return Ok(());
+        }
+        let files = self.clone();
+        runtime::unblock(move || files.check_bundled(&cid)).await
+    }
+
+    /// Refuses the CID of something inside an uploaded folder, unless the viewer can see that content
+    /// somewhere. Blocks.
+    pub(crate) fn check_bundled(&self, cid: &Cid) -> Result<()> {
+        if !self.needs_search(cid)? {
+            return Ok(());
+        }
+        for found in self.tree.walk(ROOT).only(|node| self.principal.sees(node.access())) {
+            if has_content(&found?.1, cid) {
+                return Ok(());
+            }
+        }
+        Err(private_content(cid))
+    }
+
+    /// Whether a CID is inside an uploaded folder that is hidden from the viewer, and not known to be visible
+    /// elsewhere. Blocks.
+    fn needs_search(&self, cid: &Cid) -> Result<bool> {
+        if self.principal.viewer == Viewer::Board {
+            return Ok(false);
+        }
+        let mut is_hidden = false;
+        for id in self.bundled_with(cid)? {
+            let Some(path) = self.tree.path_to(id)?.filter(|path| has_content(&path.node, cid)) else {
+                continue;
+            };
+            if self.principal.sees(self.tree.access(&path)?.as_ref()) {
+                return Ok(false);
+            }
+            is_hidden = true;
+        }
+        Ok(is_hidden && !self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)))
+    }
+
+    /// The [`BundledFiles`] that may have this content. Blocks.
+    fn bundled_with(&self, cid: &Cid) -> Result<Vec<EntryId>> {
+        let mut index = self.service.bundled.lock();
+        let journal = self.service.local.consensus().journal();
+        let now = LogPosition::end_of(self.tree.0.applied().index);
+        let has_no_file =
+            |changes: Vec<(LogPosition, Event)>| changes.iter().all(|(_, event)| event.pin().is_some());
+        let is_current = match index.checked.map(|place| journal.behind(place, KEPT)) {
+            Some(MissedChanges::Changes(changes)) => has_no_file(changes),
+            Some(MissedChanges::Unknown(_)) | None => false,
+        };
+        if !is_current {
+            self.refresh(&mut index)?;
+        }
+        index.checked = Some(now);
+        let hash = index.hasher.hash_one(cid.hash().digest());
+        let from = &index.entries[index.entries.partition_point(|(known, _)| *known < hash)..];
+        Ok(from.iter().take_while(|(known, _)| *known == hash).map(|(_, id)| *id).collect())
+    }
+
+    fn refresh(&self, index: &mut BundledFiles) -> Result<()> {
+        let mut folders = Vec::new();
+        for top in self.tree.list(ROOT).map(|top| top.map(|(_, top)| top)).chain([self.tree.area(REMOVED)]) {
+            let top = top?;
+            folders.extend(
+                (top.access().is_some() || top.id == REMOVED).then(|| (top.id, top.size, top.files())),
+            );
+        }
+        if folders == index.folders {
+            return Ok(());
+        }
+        let mut entries = Vec::new();
+        for (folder, ..) in &folders {
+            for found in self.tree.walk(*folder) {
+                let (_, node) = found?;
+                // Empty files and folders are never private.
+                let cid = node.cid().filter(|_| node.is_bundled() && node.size > 0);
+                entries.extend(cid.map(|cid| (index.hasher.hash_one(cid.hash().digest()), node.id)));
+            }
+        }
+        entries.sort_unstable();
+        entries.shrink_to_fit();
+        (index.folders, index.entries) = (folders, entries);
+        Ok(())
+    }
+}

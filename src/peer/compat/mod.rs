@@ -1,0 +1,3 @@
+//! Code that exists only for peers of older releases.
+
+pub mod calls;

@@ -1,0 +1,84 @@
+//! Two members whose IPFS nodes have one identity: a copied repository, or one daemon behind two peers.
+//!
+//! This is always a mistake: what counts as two copies may be one, other nodes reach either of the two at
+//! random, and the two cannot connect to each other. pinfold cannot fix it, so it reports it: in the log when
+//! it begins and ends, and in `ipfs.error` of `id` while it lasts.
+
+use super::MetricsService;
+use crate::monitor::PING;
+use async_trait::async_trait;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+fn sentence(name: &str, peer: &str, ipfs: &str) -> String {
+    format!(
+        "the IPFS node of peer {name} ({peer}) has the same identity, {ipfs}: two copies of one repository, or one \
+         daemon for two peers. Give each peer its own IPFS node (`ipfs key rotate`, or `ipfs init` in an empty \
+         repository)"
+    )
+}
+
+impl MetricsService {
+    /// A message for each other live member whose IPFS node has the id `ipfs`.
+    pub fn duplicate_ids(&self, ipfs: &str) -> Vec<String> {
+        if ipfs.is_empty() {
+            return Vec::new();
+        }
+        let members = self.local.consensus.members();
+        let readings = &self.readings;
+        let monitor = readings.lock();
+        let now = readings.now_ms();
+        members
+            .iter()
+            .filter(|m| m.peer_id != self.local.me && monitor.reading(PING, &m.peer_id, now).is_some())
+            .filter(|m| monitor.last_ping(&m.peer_id).is_some_and(|ping| ping.ipfs_id == ipfs))
+            .map(|m| sentence(&m.name, &m.peer_id.to_string(), ipfs))
+            .collect()
+    }
+
+    /// The id of our IPFS node, from our last ping.
+    fn own_node(&self) -> String {
+        self.readings.lock().last_ping(&self.local.me).map(|ping| ping.ipfs_id).unwrap_or_default()
+    }
+}
+
+/// Logs each duplicate once, when it appears.
+pub(super) struct DuplicateCheck {
+    service: Arc<MetricsService>,
+    known: BTreeSet<String>,
+}
+
+impl DuplicateCheck {
+    pub(super) fn new(service: &Arc<MetricsService>) -> Self {
+        DuplicateCheck { service: service.clone(), known: BTreeSet::new() }
+    }
+}
+
+#[async_trait]
+impl Worker for DuplicateCheck {
+    fn name(&self) -> String {
+        "duplicate-ids".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_some() {
+            runtime::sleep_approximately(self.service.local.settings.ping_interval).await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let now: BTreeSet<String> =
+            self.service.duplicate_ids(&self.service.own_node()).into_iter().collect();
+        for duplicate in now.difference(&self.known) {
+            log::warn!(target: "cluster", "{duplicate}");
+        }
+        if now.is_empty() && !self.known.is_empty() {
+            log::info!(target: "cluster", "our IPFS node no longer shares its identity with another");
+        }
+        self.known = now;
+        Ok(())
+    }
+}

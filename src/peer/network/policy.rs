@@ -1,0 +1,127 @@
+//! What is public, and which board serves it. Whatever cannot be read counts as private. All calls block.
+
+use super::PublicNetwork;
+use cid::Cid;
+use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_base::types::PublicScope;
+use pinfold_ipfs::PinTask;
+use pinfold_public::PublicRoot;
+use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
+use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
+
+/// The rules as they are at one moment.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PublishingPolicy {
+    pub scope: PublicScope,
+    me: PeerId,
+    /// The boards that strangers get content from: of those with this scope, the reachable ones if there are
+    /// any.
+    servers: Vec<PeerId>,
+}
+
+impl PublicNetwork {
+    pub fn policy(&self) -> PublishingPolicy {
+        let scope = self.scope();
+        let mut boards = self.public_boards();
+        boards.retain(|(_, board)| board.scope == scope);
+        if boards.iter().any(|(_, board)| !board.addresses.is_empty()) {
+            boards.retain(|(_, board)| !board.addresses.is_empty());
+        }
+        PublishingPolicy {
+            scope,
+            me: self.local.me(),
+            servers: boards.into_iter().map(|(peer, _)| peer).collect(),
+        }
+    }
+
+    /// A board that has not caught up since it started may have missed that something was made private.
+    pub fn is_public(&self, cid: &Cid) -> bool {
+        let pin = self.local.find(cid).ok().flatten().filter(|_| self.local.keys().is_confirmed());
+        pin.is_some_and(|pin| is_public(&pin, self.scope(), &self.local.tree()))
+    }
+}
+
+pub(super) fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
+    let is_in_use = || has_public_claim(pin, tree) == Ok(true);
+    match (scope, pin.mark()) {
+        (PublicScope::Off, _) | (_, Some(false)) => false,
+        (_, Some(true)) if is_in_use() => true,
+        (PublicScope::Marked, _) => false,
+        (PublicScope::All, _) => is_shared_with_all(pin, tree) == Ok(true),
+    }
+}
+
+/// Whether a pin is in use, and keeps nothing that is private or only in Removed.
+fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
+    let has_private = tree.any_user(&pin.cid, |node_path| {
+        let is_in_use = [ROOT, LINKED].contains(&node_path.area());
+        is_used |= is_in_use;
+        is_used_whole |= is_in_use && node_path.node.cid() == Some(pin.cid);
+        if node_path.remnant().is_some() {
+            return Ok(false);
+        }
+        has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
+        Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref()))
+    })?;
+    Ok(!has_private && (!pin.is_only_filed() || is_used_whole || is_used && !has_removed))
+}
+
+/// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary
+/// file.
+fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let shares = ClaimShares::of(tree, pin)?;
+    let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
+    let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
+    if is_marked(shares.pin) || is_marked(shares.requests) || is_requested {
+        return Ok(true);
+    }
+    if is_marked(shares.files)
+        && tree.any_user(&pin.cid, |node_path| {
+            Ok(node_path.area() == ROOT && node_path.node.cid() == Some(pin.cid))
+        })?
+    {
+        return Ok(true);
+    }
+    tree.any_added(&pin.cid, |node_path, added| {
+        Ok(node_path.area() == ROOT && node_path.access().is_none() && mark_in(&added.metadata) == Some(true))
+    })
+}
+
+/// Whether any file is in Removed or in a restricted folder, or came from one.
+pub fn has_private_files(tree: &Tree) -> Result<bool> {
+    if tree.area(REMOVED)?.files() > 0 {
+        return Ok(true);
+    }
+    for top in [ROOT, LINKED, DISCARDED].into_iter().flat_map(|area| tree.list(area)) {
+        let (_, top) = top?;
+        let access =
+            top.origin.as_ref().map_or(Ok(top.access().cloned()), |origin| tree.access_at(origin))?;
+        if top.files() > 0 && !Viewer::Other.sees(access.as_ref()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+impl PublishingPolicy {
+    /// Whether this board has to keep a copy of a pin, if that is public, although it is not allocated here.
+    pub fn stands_in_for(&self, pin: &Pin) -> bool {
+        let may_be_public = pin.mark().unwrap_or(self.scope == PublicScope::All);
+        may_be_public
+            && self.servers.first() == Some(&self.me)
+            && !self.servers.iter().any(|board| pin.is_allocated_to(board))
+    }
+
+    pub fn offer(&self, pin: Pin, tree: &Tree) -> Option<PublicRoot> {
+        let needs_copy = self.stands_in_for(&pin);
+        let is_ours = pin.kind != PinType::Meta && (needs_copy || pin.is_allocated_to(&self.me));
+        (is_ours && is_public(&pin, self.scope, tree)).then(|| PublicRoot {
+            content: PinTask { providers: pin.origins, ..PinTask::new(pin.cid, pin.mode) },
+            since: pin.timestamp.secs,
+            needs_copy,
+            is_folder: false,
+        })
+    }
+}

@@ -1,0 +1,262 @@
+//! Plain pins and the pinning service's requests: making, changing and ending them, and their status on each
+//! board.
+//!
+//! | file | contents |
+//! |---|---|
+//! | here, `options`, `amend` | pinning and unpinning; changing a pin that exists |
+//! | `requests`, `versions` | requests of the pinning service; names with versions, for mixed clusters |
+//! | `parts` | pins that keep the parts of an incomplete upload |
+//! | `status`, `health`, `summary` | what the holders say |
+//! | `unfetched` | pins that no board has ever had |
+//! | `content`, `garbage`, `repos` | the boards' IPFS stores, and their garbage collection |
+//!
+//! Rights are not checked here: APIs pin through `pinfold_files::Files`.
+
+pub mod amend;
+mod content;
+mod garbage;
+pub mod health;
+pub mod options;
+pub mod parts;
+mod plain;
+mod reclaim;
+pub(crate) mod repos;
+mod requests;
+pub(crate) mod status;
+pub mod summary;
+pub mod unfetched;
+pub mod versions;
+
+use crate::local::LocalPeer;
+use crate::metrics::MetricsService;
+use crate::network::PublicNetwork;
+use crate::pins::options::{KeptOptions, PinOptions};
+use crate::placement::PlacementService;
+use crate::timers::Timers;
+use cid::Cid;
+use libp2p::PeerId;
+use pinfold_allocator as allocator;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::must_be_content;
+use pinfold_base::runtime::boxed;
+use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// ipfs-cluster's message for a CID that is not pinned; clients match this exact text.
+pub const NOT_PINNED: &str = "pin is not part of the pinset";
+/// How long a new pin waits for a board to say whether it has the content.
+const CONTENT_PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Changes the pin list, and asks the holders about it.
+pub struct PinService {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    network: Arc<PublicNetwork>,
+    placement: Arc<PlacementService>,
+    lanes: amend::PinLocks,
+    plain: plain::PlainPins,
+    last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
+    /// Held for reading by uploads, and for writing by a collection in an external IPFS daemon, which knows
+    /// nothing of them.
+    pub uploads: Arc<smol::lock::RwLock<()>>,
+}
+
+impl PinService {
+    pub fn new(
+        local: &Arc<LocalPeer>,
+        metrics: &Arc<MetricsService>,
+        network: &Arc<PublicNetwork>,
+        placement: &Arc<PlacementService>,
+    ) -> Arc<Self> {
+        Arc::new(PinService {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            network: network.clone(),
+            placement: placement.clone(),
+            lanes: Default::default(),
+            plain: Default::default(),
+            last_reclaim: Default::default(),
+            uploads: Default::default(),
+        })
+    }
+
+    /// Starts answering the other peers.
+    pub fn start(self: &Arc<Self>) {
+        let calls = self.local.rpc.answers(self.clone());
+        amend::answers(&calls);
+        health::answers(&calls);
+        reclaim::answers(&calls);
+        repos::answers(&calls);
+        status::answers(&calls);
+        unfetched::answers(&calls);
+        garbage::register_wanted_content(self);
+    }
+
+    /// Creates or changes the plain pin, and returns it once committed, with a full-precision timestamp. An
+    /// existing pin keeps the options named in `options.keep`.
+    ///
+    /// # Errors
+    /// Bad options, not enough peers, a direct pin over a recursive one, no majority.
+    #[boxed]
+    pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
+        self.local.check_writable()?;
+        self.local.check_clock(options.expire_at).await?;
+        if options.keep != KeptOptions::default() && options.pin_update.is_none() {
+            return self.pin_again(cid, &options).await;
+        }
+        let pin = match self.build_pin(cid, &options).await {
+            Err(error) if matches!(error.kind(), Kind::Conflict | Kind::NotFound) => {
+                self.local.catch_up().await?;
+                self.build_pin(cid, &options).await?
+            }
+            built => built?,
+        };
+        self.commit(pin).await
+    }
+
+    /// The pin to commit, as far as this peer knows.
+    async fn build_pin(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+        match options.pin_update {
+            Some(source) => self.updated(cid, source, options).await,
+            None => self.prepared(cid, options).await,
+        }
+    }
+
+    /// A new pin copied from `source`, except for a name or expiry given in `options`, and the public mark if
+    /// `cid` already has a different one.
+    #[boxed]
+    pub async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
+        let from = self.local.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
+        if from.kind != PinType::Data {
+            return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));
+        }
+        let mut pin = Pin {
+            cid,
+            pin_update: Some(source),
+            timestamp: Timestamp::now(),
+            requests: Vec::new(),
+            only_requested: false,
+            ..from
+        };
+        if pin.mark().is_some() {
+            self.local.catch_up().await?;
+            let differs = |old: &Pin| old.mark().is_some() && old.mark() != pin.mark();
+            if let Some(old) = self.local.find(&cid)?.filter(differs) {
+                pin.set_mark(old.private_mark());
+            }
+        }
+        if !options.name.is_empty() {
+            pin.name.clone_from(&options.name);
+        }
+        if let Some(expiry) = options.expire_at {
+            pin.expire_at = expiry;
+        }
+        check_expiry(&pin)?;
+        Timers(&self.local).copy(source, cid, pin.expire_at.secs).await?;
+        Ok(pin)
+    }
+
+    /// A pin with defaults filled in, checked, and allocated.
+    async fn prepared(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+        let existing = self.local.find(&cid)?;
+        self.placed(self.described(cid, options)?, existing.as_ref(), &options.user_allocations).await
+    }
+
+    /// Allocates holders to a pin that replaces `existing`.
+    #[boxed]
+    pub async fn placed(&self, mut pin: Pin, existing: Option<&Pin>, preferred: &[PeerId]) -> Result<Pin> {
+        if existing.is_some_and(|e| e.mode == PinMode::Recursive && pin.mode == PinMode::Direct) {
+            return Err(Error::conflict(
+                "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
+            ));
+        }
+        let current = match existing {
+            Some(existing) => self.placement.holders_to_keep(existing, pin.replication_max).await,
+            None if preferred.is_empty() => self.present_holders(&pin).await,
+            None => Vec::new(),
+        };
+        self.metrics.until_settled(pin.replication_min).await;
+        pin.allocations = self.metrics.allocate(&pin, &current, preferred)?;
+        // The response names these holders, so they are the ones to stay when the leader drops the others.
+        let has_surplus = |old: &Pin| {
+            old.is_everywhere() || old.allocations.iter().any(|peer| !pin.allocations.contains(peer))
+        };
+        if existing.is_some_and(has_surplus) {
+            self.placement.prefer_holders(&pin.cid, &pin.allocations).await;
+        }
+        Ok(pin)
+    }
+
+    /// The boards that already have a new pin's content through another claim, which may end at any moment.
+    /// Skipped with Kubo, where asking would slow down every pin.
+    async fn present_holders(&self, pin: &Pin) -> Vec<PeerId> {
+        if pin.is_everywhere() || self.local.ipfs.embedded().is_none() || self.local.holder_ids().len() < 2 {
+            return Vec::new();
+        }
+        self.placement.boards_with(&pin.cid, CONTENT_PROBE_TIMEOUT).await
+    }
+
+    /// A pin with defaults filled in and checked, not allocated yet.
+    pub fn described(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+        must_be_content(&cid)?;
+        let mut pin = Pin::new(cid, Timestamp::now());
+        options.describe(&mut pin);
+        (pin.replication_min, pin.replication_max) = self.factors(options)?;
+        check_expiry(&pin)?;
+        Ok(pin)
+    }
+
+    /// The validated replication factors, with 0 replaced by the default.
+    pub fn factors(&self, options: &PinOptions) -> Result<(i32, i32)> {
+        let (min, max) = self.factors_or_defaults(options);
+        allocator::check_factors(min, max)?;
+        Ok((min, max))
+    }
+
+    /// The replication factors, with 0 replaced by the default.
+    pub fn factors_or_defaults(&self, options: &PinOptions) -> (i32, i32) {
+        let settings = &self.local.settings;
+        let or = |given: i32, default: i32| if given == 0 { default } else { given };
+        (
+            or(options.replication_min, settings.replication_min),
+            or(options.replication_max, settings.replication_max),
+        )
+    }
+
+    /// Commits a pin and returns it as stored, with the precise time.
+    #[boxed]
+    pub async fn commit(&self, mut pin: Pin) -> Result<Pin> {
+        let change = if self.local.has_claims() {
+            PinChange::Claim(vec![pin.clone()])
+        } else {
+            PinChange::Put(Box::new(pin.clone()))
+        };
+        self.local.consensus.propose(Command::Pin(change)).await?;
+        pin.keep_mark(self.local.find(&pin.cid)?.and_then(|stored| stored.mark()));
+        Ok(pin)
+    }
+
+    /// Ends the plain pin and the requests, and returns the record as it was.
+    ///
+    /// # Errors
+    /// NotFound `pin is not part of the pinset`; no majority.
+    #[boxed]
+    pub async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        self.local.check_writable()?;
+        match self.local.consensus.propose(Command::Pin(PinChange::Remove(cid))).await? {
+            Outcome::Pin(pin) => Ok(*pin),
+            Outcome::Done | Outcome::Moved(_) => {
+                Err(Error::internal("the unpin was committed without reporting the removed pin"))
+            }
+        }
+    }
+}
+
+pub fn check_expiry(pin: &Pin) -> Result<()> {
+    if !pin.expire_at.is_zero() && pin.expire_at <= Timestamp::now() {
+        return Err(Error::invalid("pin.ExpireAt set before current time"));
+    }
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! Requests for pins, as the pinning service API makes and ends them: see [`pinfold_state::RequestChange`].
+
+use super::PinService;
+use crate::pins::options::PinOptions;
+use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::random;
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::{PublicBoard, PublicScope};
+use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
+
+impl PinService {
+    /// Adds a pin request, replacing `instead_of` if given. Returns the resulting pin and the request, which
+    /// is the existing one if the client has only repeated it.
+    ///
+    /// # Errors
+    /// As [`PinService::pin`]; NotFound when `instead_of` has ended.
+    #[boxed]
+    pub async fn request(
+        &self,
+        cid: Cid,
+        options: &PinOptions,
+        instead_of: Option<RequestId>,
+    ) -> Result<(Pin, PinRequest)> {
+        self.local.check_writable()?;
+        let mut pin = self.described(cid, options)?;
+        let mut known = Vec::new();
+        match self.local.find(&cid)? {
+            // It has holders, and the leader adds more if the request needs them.
+            Some(old) => (pin.allocations, known) = (old.allocations, old.requests),
+            None => pin = self.placed(pin, None, &[]).await?,
+        }
+        let request = PinRequest {
+            id: random::id()?,
+            name: options.name.clone(),
+            metadata: options.metadata.clone(),
+            created: Timestamp::now(),
+            replaced: Timestamp::ZERO,
+        };
+        // A repetition adds no request, so ending the one that it repeats would leave none.
+        let instead_of = instead_of
+            .filter(|old| !known.iter().any(|known| known.id == old.id && known.is_repeated_by(&request)));
+        pin.requests = vec![request.clone()];
+        let change = RequestChange::Add { pin: Box::new(pin.clone()), instead_of };
+        self.local.consensus.propose(Command::Request(change)).await?;
+        // The request may be gone already, if somebody ended it concurrently.
+        let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.requests.is_empty()) else {
+            return Ok((pin, request));
+        };
+        let own = pin.requests.iter().find(|known| known.id == request.id);
+        let kept = own.or_else(|| pin.requests.iter().rfind(|known| known.is_alike(&request)));
+        let kept = kept.cloned().unwrap_or(request);
+        Ok((pin, kept))
+    }
+
+    /// The last reported addresses of the IPFS nodes of a pin's holders.
+    pub fn ipfs_addresses(&self, pin: &Pin) -> Vec<String> {
+        let readings = self.metrics.readings.lock();
+        let members = self.local.consensus.members();
+        let holders = members.iter().filter(|member| member.is_to_hold(pin));
+        let nodes = holders.filter_map(|member| readings.last_ping(&member.peer_id));
+        // Outside clients can reach only the public addresses, which are listed only for public content.
+        let public = |board: &PublicBoard| pin.mark().unwrap_or(board.scope == PublicScope::All);
+        nodes
+            .flat_map(|node| {
+                node.public
+                    .filter(public)
+                    .into_iter()
+                    .flat_map(|board| board.addresses)
+                    .chain(node.ipfs_addresses)
+            })
+            .collect()
+    }
+
+    /// Ends a request, and the pin when nobody else wants it.
+    #[boxed]
+    pub async fn end_request(&self, which: RequestId) -> Result<()> {
+        self.local.check_writable()?;
+        self.local.consensus.propose(Command::Request(RequestChange::End(which))).await.map(drop)
+    }
+}
