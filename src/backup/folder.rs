@@ -168,8 +168,13 @@ impl<'a> FolderBackup<'a> {
                 let mut manifest = saved.clone();
                 content.describe(&list, &copied, &mut manifest)?;
                 // A manifest says what its backup once had, so it only ever improves.
-                let is_no_worse =
-                    saved.content != ContentCoverage::Saved || manifest.unavailable <= saved.unavailable;
+                let is_no_worse = match saved.content {
+                    ContentCoverage::Saved => manifest.unavailable <= saved.unavailable,
+                    _ => {
+                        manifest.unavailable == 0
+                            || saved.snapshot.cluster == self.fetched.manifest.snapshot.cluster
+                    }
+                };
                 let text = manifest.encode()?;
                 if is_no_worse && text != saved.encode()? && !content.condition(latest.number).is_damaged() {
                     write_private(&self.dir.join(BackupPart::Manifest.name(latest.number)), &text)?;

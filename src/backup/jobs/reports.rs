@@ -95,7 +95,8 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
             folder.path
         )));
     }
-    let report: BackupReport = output.report()?;
+    let report: BackupReport =
+        output.report().map_err(|error| error.context(format!("in {:?}", folder.path)))?;
     let ContentReport { pins, bytes, scrubbed, damaged, unavailable, affected_files } = report.content;
     if report.pins == 0 && pins + unavailable > 0 {
         return Err(Error::conflict(

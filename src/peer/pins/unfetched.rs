@@ -133,7 +133,7 @@ fn pin_without_files(local: &LocalPeer, cid: &Cid) -> Option<Pin> {
 #[serde(rename_all = "snake_case")]
 pub enum PinPast {
     NeverFetched,
-    /// A board that is off or has left may have had it.
+    /// A board that is off, has left or no longer holds it may have had it.
     NeverOnTheseBoards,
     #[serde(other)]
     Unknown,
@@ -158,11 +158,15 @@ impl UnfetchedCheck {
             !StateMachine::has_removed_any(&*local.state)? && local.ancestors()?.is_empty();
         let judge = move |(place, cid): (usize, Cid)| {
             let histories: Option<Vec<_>> = answers.iter().map(|all| *all.get(place)?).collect();
-            match pin_without_files(&local, &cid).and(histories).map(proven_obstacle) {
-                None => PinPast::Unknown,
-                Some(_) if is_any_off => PinPast::NeverOnTheseBoards,
-                Some(None) if !nobody_ever_left => PinPast::NeverOnTheseBoards,
-                Some(_) => PinPast::NeverFetched,
+            let Some((pin, histories)) = pin_without_files(&local, &cid).zip(histories) else {
+                return PinPast::Unknown;
+            };
+            // A board forgets a pin that failover has taken from it.
+            let all_remember = nobody_ever_left && boards.iter().all(|board| pin.is_allocated_to(board));
+            if !is_any_off && (all_remember || proven_obstacle(histories).is_some()) {
+                PinPast::NeverFetched
+            } else {
+                PinPast::NeverOnTheseBoards
             }
         };
         Ok(runtime::unblock(move || cids.into_iter().enumerate().map(judge).collect()).await)

@@ -138,6 +138,40 @@ fn a_board_that_is_off_does_not_turn_a_recorded_dead_pin_into_a_loss() {
     peer.refuses(&["backup", "--content", &new], "not in the backup");
 }
 
+#[test]
+fn a_pin_whose_only_holder_returns_with_an_empty_store_is_lost_and_not_dead() {
+    let mut cluster = Cluster::with(3, |_, config| {
+        crate::support::steady::quick_pings(config);
+        config["cluster"]["repin_grace"] = json!("1s");
+        config["ipfs_connector"]["embedded"]["pin_timeout"] = json!("1s");
+    });
+    let (folder, holder) = (cluster.local("backup", &[]), cluster.peers[2].id());
+    cluster.peers[0].wait_voters(3);
+    let form = b"--x\r\nContent-Disposition: form-data; name=file; filename=a\r\n\r\nthesis\r\n--x--\r\n";
+    let add =
+        format!("http://127.0.0.1:{}/add?replication=1&user-allocations={holder}", cluster.peers[2].rest());
+    let added = ureq::post(add).content_type("multipart/form-data; boundary=x").send(form);
+    let added: serde_json::Value = added.unwrap().body_mut().read_json().unwrap();
+    let cid = added["cid"].as_str().unwrap();
+    cluster.peers[0].wait_status(cid, "pinned", 1);
+    cluster.peers[2].stop();
+    cluster.peers[0].wait_status(cid, "pin_error", 1);
+    fs::remove_dir_all(cluster.peers[2].folder.join("ipfs")).unwrap();
+    cluster.peers[2].start(&["daemon"]);
+    cluster.peers[2].does(&["ipfs", "gc", "--local"]);
+    cluster.peers[2].refuses(&["backup", "--content", &folder], "not in the backup");
+}
+
+#[test]
+fn an_empty_cluster_leaves_the_manifest_of_another_alone() {
+    let (old, new) = (Cluster::of(1), Cluster::of(1));
+    let folder = old.local("backup", &[]);
+    old.peers[0].put("note", "milk");
+    old.peers[0].does(&["backup", &folder]);
+    new.peers[0].refuses(&["backup", "--content", &folder], "not in the backup");
+    new.peers[0].does(&["backup", "--verify", &folder]);
+}
+
 /// Two backups that share nothing, and a cluster that has the content of neither.
 fn make_two_backups(peer: &Peer, folder: &str) {
     for name in ["first", "second"] {
