@@ -23,6 +23,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// A round reads the whole tree, so the worker rests this many times as long.
 const REST: u32 = 10;
+const LONGEST_REST: Duration = Duration::from_secs(45);
 
 pub(super) struct FolderRepair {
     service: Arc<FileService>,
@@ -74,7 +75,7 @@ impl Worker for FolderRepair {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        runtime::sleep(last.map_or(Duration::ZERO, |last| last.took * REST)).await;
+        runtime::sleep(last.map_or(Duration::ZERO, |last| LONGEST_REST.min(last.took * REST))).await;
         loop {
             let before = self.situation();
             runtime::sleep_approximately(POLL_INTERVAL).await;

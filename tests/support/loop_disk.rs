@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 /// A disk image and its mount point. It is unmounted on drop.
 pub struct LoopDisk {
     image: PathBuf,
-    at: PathBuf,
+    pub at: PathBuf,
 }
 
 fn run(program: &str, args: &[&str]) -> Result<Output, String> {

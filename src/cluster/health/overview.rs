@@ -390,6 +390,16 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         );
         add(ProblemKind::Failed, "", what, &format!("status {}", failed.group.example));
     }
+    let is_connected =
+        |peer: &str| health.members.iter().any(|member| member.peer == peer && member.connected);
+    for store in content.stores.iter().filter(|store| store.is_down && is_connected(&store.peer)) {
+        add(
+            ProblemKind::Disk,
+            &store.peer,
+            format!("{} takes no content: {}", store.peername, store.error),
+            "doctor",
+        );
+    }
     for board in content.scrubs.iter().filter(|board| board.status.failing) {
         let what = format!(
             "{} keeps finding damaged blocks, {} so far: replace its card or disk, unless a cable was loose",

@@ -176,7 +176,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         ProblemKind::Disk if !now.content.scrubs.iter().any(|scrub| scrub.peer == peer) => return None,
         ProblemKind::Power if now.vitals_of(peer)?.under_voltage.is_none() => return None,
         ProblemKind::Power => format!("{board} no longer reports under-voltage"),
-        ProblemKind::Disk => format!("{board} no longer finds damaged blocks"),
+        ProblemKind::Disk => format!("{board} no longer finds damaged blocks or other faults in its store"),
         ProblemKind::Certificate => format!("the certificate of {board} was renewed"),
         ProblemKind::Logins => format!("the failed logins at {board} have stopped"),
         ProblemKind::Backup if peer.is_empty() && now.backup.is_some() => {

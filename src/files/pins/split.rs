@@ -46,6 +46,8 @@ impl Files {
             // No file is left whose copies could be verified.
             Ok(PrunedFolder::Nothing) => return self.split(&cid).await.map(|()| true),
             Ok(PrunedFolder::Whole) => return Ok(false),
+            // A lost folder block must not outlive its folder. The files keep their holders, so no copy is given up.
+            Err(_) if !self.keeps_a_folder(cid).await? => return self.split(&cid).await.map(|()| true),
             Err(error) => {
                 log::warn!(target: "cluster", "cannot free deleted files of the folder {cid}: {error}");
                 return Ok(false);
@@ -58,6 +60,11 @@ impl Files {
             done => done?,
         }
         Ok(true)
+    }
+
+    async fn keeps_a_folder(&self, pin: Cid) -> Result<bool> {
+        let tree = self.tree.clone();
+        runtime::unblock(move || tree.any_user(&pin, |path| Ok(path.node.is_folder()))).await
     }
 
     /// The CIDs of the entries that a pin keeps.

@@ -260,6 +260,7 @@ impl DagWalk {
         }
         let block = match (self.reading, visit.followed_as) {
             (ReadPolicy::Everything, _) => store.verify(cid),
+            _ if store.losses().is_unlisted(cid.hash()) => store.verify(cid),
             (_, Some(_)) => store.get_as_written(cid),
             (_, None) => {
                 self.reached += 1;

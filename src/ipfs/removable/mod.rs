@@ -27,6 +27,7 @@ pub mod mounts;
 
 pub use mark::StoreLocation;
 
+use super::embedded::blocks::Hash;
 use super::embedded::{EmbeddedConfig, EmbeddedNode, OpeningProgress};
 use super::slow_disk::{wait_for_store, SPIN_UP};
 use super::unixfs::{BlockGetter, ImportSettings};
@@ -95,6 +96,8 @@ struct State {
     opening: Option<Arc<OpeningProgress>>,
     /// How many times the node has been opened.
     opened: u64,
+    /// Damaged blocks that the last node could not list as lost.
+    unlisted: Vec<Hash>,
     closed: bool,
 }
 
@@ -129,6 +132,7 @@ impl RemovableNode {
             since: Instant::now(),
             opening: Some(Arc::default()),
             opened: 0,
+            unlisted: Vec::new(),
             closed: false,
         };
         let inner = Arc::new(Inner {
@@ -314,6 +318,7 @@ impl Inner {
                 self.location.blocks.display()
             );
         }
+        state.unlisted.drain(..).for_each(|hash| node.blocks().losses().note_unlisted(hash));
         if let Some(wanted) = self.wanted.lock().clone() {
             node.set_wanted_content(wanted);
         }
@@ -334,6 +339,7 @@ impl Inner {
             return;
         }
         let left = state.node.take();
+        state.unlisted.extend(left.iter().flat_map(|node| node.blocks().losses().unlisted()));
         state.opening = None;
         if left.is_some() || state.opened == 0 && state.trouble.is_none() {
             state.since = Instant::now();

@@ -35,6 +35,9 @@ pub struct MemberStore {
     /// Whether it is still being opened. `error` then has the progress.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub opening: bool,
+    /// Whether `error` says that it is out of service, and not merely slow.
+    #[serde(skip)]
+    pub is_down: bool,
 }
 
 impl MemberStore {
@@ -155,6 +158,7 @@ impl PlacementService {
         join_all(holders.map(|member| async move {
             let asked = self.local.rpc.ask(member.peer_id, &repos::STAT.within(STAT_TIMEOUT), &()).await;
             let error = asked.as_ref().err().map(ToString::to_string).unwrap_or_default();
+            let is_down = asked.as_ref().is_err_and(|error| error.kind() == pinfold_base::Kind::Unavailable);
             let (used, limit) = asked.unwrap_or_default();
             let opening = !error.is_empty() && self.metrics.is_opening(&member.peer_id);
             MemberStore {
@@ -164,6 +168,7 @@ impl PlacementService {
                 limit,
                 error,
                 opening,
+                is_down: is_down && !opening,
             }
         }))
         .await

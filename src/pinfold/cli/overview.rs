@@ -203,6 +203,7 @@ mod tests {
         };
         let store = |name: &str, used| MemberStore {
             opening: false,
+            is_down: false,
             peer: format!("id-{name}"),
             peername: name.into(),
             used,

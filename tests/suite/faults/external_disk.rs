@@ -210,6 +210,23 @@ fn a_disk_that_fails_is_noticed_and_comes_back_with_what_was_acknowledged() {
 }
 
 #[test]
+fn a_read_only_disk_is_reported_and_its_damaged_copy_does_not_count() {
+    let Some(on) = on_disk() else { return };
+    let cid = on.add("file", b"the key is under the mat");
+    on.peer.wait_status(&cid, "pinned", 1);
+    on.peer.does(&["scrub", "--wait"]);
+    crate::support::damage::overwrite(&on.disk.at, b"under the mat");
+    rustix::fs::syncfs(std::fs::File::open(&on.disk.at).unwrap()).unwrap();
+    on.disk.turn_read_only();
+    crate::support::files::becomes(true, || {
+        output_text(&on.peer.ctl(&["overview"])).contains("p takes no content")
+    });
+    assert!(!on.peer.ctl(&["--timeout=1", "cat", &cid]).status.success());
+    on.peer.wait_status(&cid, "pin_error", 1);
+    assert!(on.peer.does(&["ls", "--lost"]).contains("file"));
+}
+
+#[test]
 fn a_disk_that_can_only_be_read_is_read() {
     let Some(mut on) = on_disk() else { return };
     let content = "z".repeat(300_000);

@@ -70,6 +70,21 @@ fn an_older_copy_of_the_store_at_the_same_path_is_pointed_out() {
 }
 
 #[test]
+#[ignore = "slow: waits for the lost block"]
+fn a_file_that_was_moved_out_outlives_its_deleted_folder_and_that_folders_lost_block() {
+    let cluster = Cluster::of(1);
+    let (peer, files) = (&cluster.peers[0], [("best-photo", "one"), ("other", "two")]);
+    let cid = peer.does(&["add", "-Q", "--wait", &cluster.local("album", &files)]);
+    peer.does(&["mv", "album/best-photo", "best"]);
+    overwrite(&peer.folder.join("ipfs"), b"best-photo");
+    peer.does(&["rm", "album"]);
+    peer.does(&["removed", "--empty"]);
+    becomes(false, || peer.pinned_cids().contains(&cid));
+    assert!(!peer.does(&["ipfs", "gc"]).contains("ERROR"));
+    assert_eq!(peer.read("best"), "one");
+}
+
+#[test]
 #[ignore = "slow: CPU time"]
 fn a_stalled_download_does_not_keep_a_damaged_index_from_being_rebuilt() {
     let mut cluster = Cluster::of(1);

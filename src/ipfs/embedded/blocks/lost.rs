@@ -10,10 +10,12 @@ use super::writer::WriterOp;
 use super::{BlockStore, Hash, Shared};
 use crate::unixfs::{hash, may_link};
 use cid::Cid;
+use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::Notify;
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
@@ -21,6 +23,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 const PREFIX: &[u8] = b"lost/";
 pub(super) const KEYS: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Included(PREFIX), Bound::Excluded(b"lost0"));
 const FORMAT: u8 = 1;
+/// About a megabyte of hashes.
+const MAX_UNLISTED: usize = 4_096;
 
 /// What is still known of a lost block.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -70,6 +74,8 @@ pub(crate) struct LossTracker {
     repaired: AtomicU64,
     /// Set when blocks may be missing that are not on the list.
     search_is_due: AtomicBool,
+    /// Damaged blocks that are still in the index, because the disk refuses writes. Every walk reads them.
+    unlisted: Mutex<HashSet<Hash>>,
     /// Notified whenever the list changes.
     pub(crate) changed: Notify,
     /// Notified when the pins have to be searched for missing blocks.
@@ -103,6 +109,22 @@ impl LossTracker {
     /// Blocks found damaged, and blocks stored again, since the last call.
     pub(crate) fn take_tally(&self) -> (u64, u64) {
         (self.found.swap(0, SeqCst), self.repaired.swap(0, SeqCst))
+    }
+
+    pub(crate) fn note_unlisted(&self, hash: Hash) {
+        let mut unlisted = self.unlisted.lock();
+        if unlisted.len() < MAX_UNLISTED && unlisted.insert(hash) {
+            self.request_search();
+            self.suspect.notify();
+        }
+    }
+
+    pub(crate) fn is_unlisted(&self, hash: &Hash) -> bool {
+        self.unlisted.lock().contains(hash)
+    }
+
+    pub(crate) fn unlisted(&self) -> Vec<Hash> {
+        self.unlisted.lock().iter().copied().collect()
     }
 
     pub(super) fn request_search(&self) {

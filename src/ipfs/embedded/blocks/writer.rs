@@ -255,6 +255,7 @@ impl BlockWriter {
             WriterOp::Forget { record, loss } => {
                 if let Err(error) = self.forget(&[(record, loss)]) {
                     log::error!("removing a damaged block from the index: {error}");
+                    self.shared.losses.note_unlisted(record.hash);
                 }
             }
             WriterOp::Restore { blocks, are_weak, reply } => drop(reply.send(self.restore(blocks, are_weak))),
@@ -344,6 +345,10 @@ impl BlockWriter {
         if fresh.is_empty() {
             return Ok(());
         }
+        // A repair may use the reserve, since a lost block can keep garbage from being collected.
+        let is_repair = self.shared.losses.count() > 0
+            && fresh.iter().all(|(hash, _)| matches!(self.shared.loss_of(hash), Ok(Some(_))));
+        let purpose = if is_repair { WritePurpose::Copies } else { purpose };
         let needed: u64 = fresh.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
         let index = (self.pending_entries() + fresh.len()) as u64 * INDEX_ENTRY;
         if purpose == WritePurpose::Blocks {

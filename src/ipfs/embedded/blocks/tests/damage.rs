@@ -415,3 +415,13 @@ fn the_scrub_waits_for_a_disk_that_answers_no_reads() {
     });
     assert_eq!((block_on(scrub), store.losses().take_tally()), (Ok(Some((1, 25))), (0, 0)));
 }
+
+#[test]
+fn a_store_that_is_full_takes_back_a_lost_block_but_no_other() {
+    let (folder, _) = closed_store();
+    let store = BlockStore::open(StoreConfig { storage_max: Some(1), ..config(folder.path()) }).unwrap();
+    let lost = block(100, 2_000);
+    block_on(store.record_missing(&[lost.0])).unwrap();
+    assert_eq!(put(&store, &[lost.clone(), block(101, 2_000)]).unwrap_err().kind(), pinfold_base::Kind::Full);
+    put(&store, &[lost]).unwrap();
+}
