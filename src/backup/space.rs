@@ -1,6 +1,7 @@
 //! Free space on the disk of a backup.
 
 use pinfold_base::error::{Error, Result};
+use pinfold_base::space::VolumeSpace;
 use std::path::Path;
 
 /// Free space that a backup leaves: twice what the peer itself needs in order to take new pins.
@@ -12,9 +13,7 @@ const MEASURE_EVERY: u64 = 1 << 20;
 
 /// Free and total bytes. If they cannot be measured they count as unlimited, and a write will fail instead.
 fn measure(dir: &Path) -> (u64, u64) {
-    rustix::fs::statvfs(dir).ok().filter(|stat| stat.f_blocks > 0).map_or((u64::MAX, u64::MAX), |stat| {
-        (stat.f_bavail.saturating_mul(stat.f_frsize), stat.f_blocks.saturating_mul(stat.f_frsize))
-    })
+    VolumeSpace::at(dir).map_or((u64::MAX, u64::MAX), |disk| (disk.free, disk.total))
 }
 
 pub fn free_space(dir: &Path) -> u64 {

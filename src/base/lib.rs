@@ -9,6 +9,7 @@
 //! | [`types`] | what server, command line and peers exchange as JSON |
 //! | [`input`] | one parser for each kind of user input, shared by all interfaces |
 //! | [`durable`] | files and folders that survive a power failure |
+//! | [`space`] | the free space of a file system |
 //! | [`lookup`] | whether a file is there, missing or out of reach |
 //! | [`tls`], [`web`], [`password`], [`random`] | certificates; third-party web servers; password hashes; random bytes |
 //! | [`endpoint`], [`token`] | connecting to an API; signed bearer tokens |
@@ -42,6 +43,7 @@ pub mod planted;
 pub mod random;
 pub mod runtime;
 pub mod snap;
+pub mod space;
 pub mod spill;
 pub mod text;
 pub mod tls;

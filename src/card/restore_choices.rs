@@ -9,6 +9,7 @@ use crate::paths::CardPaths;
 use crate::setup;
 use crate::stage::SetupStage;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::space::VolumeSpace;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use std::cmp::Reverse;
@@ -20,7 +21,7 @@ pub struct RestoreChoices {
     /// The id of the backup that is partly restored.
     pub begun: Option<String>,
     pub content: ContentLocation,
-    /// About how many bytes fit where the content is now.
+    /// About how many bytes fit where the content is now. 0 if that is unknown, so that the page warns.
     room: u64,
     /// The disks that the content can go to instead.
     pub disks: Vec<Disk>,
@@ -101,5 +102,5 @@ fn available_space(places: &CardPaths, content: ContentLocation) -> u64 {
         ContentLocation::Disk => places.at(CONTENT_MOUNT),
         ContentLocation::MissingDisk => return 0,
     };
-    rustix::fs::statvfs(folder).map_or(0, |space| space.f_blocks / 10 * 9 * space.f_frsize)
+    VolumeSpace::at(&folder).map_or(0, |space| space.total / 10 * 9)
 }

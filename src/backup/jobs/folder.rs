@@ -2,6 +2,7 @@
 //! would reach the directory underneath the mount point.
 
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::space::VolumeSpace;
 use pinfold_cluster::backup_jobs::MARKER_FILE;
 use rustix::fs::{self, Access, Mode, OFlags};
 use rustix::io::Errno;
@@ -72,8 +73,9 @@ impl OpenFolder {
         matches!((self.file.metadata(), other.metadata()), (Ok(own), Ok(other)) if own.dev() == other.dev())
     }
 
+    /// Only shown, never acted on. The stored record has no value for "unknown", so that is 0.
     pub fn free_bytes(&self) -> u64 {
-        fs::fstatvfs(&self.file).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+        VolumeSpace::of(&self.file).map_or(0, |disk| disk.free)
     }
 
     pub fn check_writable(&self) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Sorted runs in temporary files: writing, reading and merging them. All of it blocks.
 
 use crate::error::Error;
+use crate::space::VolumeSpace;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -54,9 +55,7 @@ impl Run {
             Some(run) => run.file.clone(),
             None => Arc::new(tempfile::tempfile_in(folder())?),
         };
-        let disk = rustix::fs::fstatvfs(&*file)?;
-        // Some file systems report no size at all.
-        if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < bytes + KEPT_FREE {
+        if VolumeSpace::of(&file).is_some_and(|disk| disk.free < bytes + KEPT_FREE) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let start = (&*file).stream_position()?;

@@ -6,6 +6,7 @@
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::lookup::hint;
+use pinfold_base::space::VolumeSpace;
 use pinfold_state::tree::EntryId;
 use pinfold_thumbnail::{child, PictureInfo};
 use sha2::{Digest as _, Sha256};
@@ -146,9 +147,9 @@ impl Cache {
             DirBuilder::new().mode(0o700).create(folder)?;
         }
         self.find(key).map(fs::remove_file).transpose()?;
-        let disk = rustix::fs::statvfs(&folder)?;
-        let limit = self.max_bytes.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 20);
-        let has_space = disk.f_bavail.saturating_mul(disk.f_frsize) >= limit;
+        let disk = VolumeSpace::at(&folder);
+        let limit = disk.map_or(self.max_bytes, |disk| self.max_bytes.min(disk.total / 20));
+        let has_space = disk.is_none_or(|disk| disk.free >= limit);
         let for_others = (limit / SHARDS).checked_sub(MIN_FILE_BYTES.max(bytes.len() as u64));
         self.evict(key.shard(), for_others.filter(|_| has_space).ok_or(io::ErrorKind::StorageFull)?)?;
         fs::write(folder.join(file_name(key, owner)), bytes)

@@ -5,6 +5,7 @@
 
 use super::{quoted, Finding};
 use pinfold_base::lookup::hint;
+use pinfold_base::space::VolumeSpace;
 use pinfold_config::{ByteSize, Config, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::mounts::{self, MountHealth};
 use rustix::fs::{statvfs, OFlags, StatVfsMountFlags};
@@ -67,7 +68,10 @@ fn space(path: &Path, storage_max: u64, config: &Config, folder: &PeerFolder, fi
         );
         return findings.push(Finding::fail("disk", what, fix));
     }
-    let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+    let Some(VolumeSpace { free, .. }) = VolumeSpace::from_stat(&stat) else {
+        let what = format!("{shown} is on a file system that does not report its size");
+        return findings.push(Finding::warn("disk", what, format!("df {}", quoted(path))));
+    };
     let free_text = format!("{} free", amount(free));
     let du = format!("du -xsh {}/* | sort -h", quoted(path));
     if free < FULL {

@@ -4,6 +4,7 @@
 //! the value.
 
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::space::VolumeSpace;
 use rustix::fs::{AtFlags, Mode, OFlags};
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -66,16 +67,12 @@ pub(super) struct RunFolder {
 impl RunFolder {
     pub fn open(path: &Path) -> Result<RunFolder> {
         let handle = File::open(path).context(format!("opening the folder {}", path.display()))?;
-        let size =
-            rustix::fs::fstatvfs(&handle).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
-        Ok(RunFolder { handle, kept_free: KEPT_FREE.min(size / 8) })
+        let kept_free = VolumeSpace::of(&handle).map_or(KEPT_FREE, |disk| KEPT_FREE.min(disk.total / 8));
+        Ok(RunFolder { handle, kept_free })
     }
 
     pub fn has_room(&self, bytes: u64) -> bool {
-        let Ok(disk) = rustix::fs::fstatvfs(&self.handle) else { return true };
-        // Some file systems report no size at all.
-        disk.f_blocks == 0
-            || disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(bytes) >= self.kept_free
+        VolumeSpace::of(&self.handle).is_none_or(|disk| disk.free.saturating_sub(bytes) >= self.kept_free)
     }
 
     fn create(&self) -> io::Result<File> {

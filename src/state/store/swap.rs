@@ -8,6 +8,7 @@
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::lookup;
+use pinfold_base::space::VolumeSpace;
 use rustix::fs::RenameFlags;
 use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt as _;
@@ -77,8 +78,7 @@ pub(crate) fn by_renames(data: &Path, staging: &Path, finished: &Path, backup: &
 pub(crate) fn check_space(data: &Path, bytes: u64, what: &str) -> Result<()> {
     let at = durable::folder_of(data);
     // If the free space is unknown, let the copy itself fail.
-    let Ok(stat) = rustix::fs::statvfs(at) else { return Ok(()) };
-    let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+    let Some(VolumeSpace { free, .. }) = VolumeSpace::at(at) else { return Ok(()) };
     let needed = bytes.saturating_add(SPARE);
     if free >= needed {
         return Ok(());

@@ -6,6 +6,7 @@
 //! disk. [`DirHandle::is_still_there`] checks whether the path still leads to it.
 
 use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::space::VolumeSpace;
 use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::io::Errno;
 use std::fs::File;
@@ -115,12 +116,12 @@ impl DirHandle {
     }
 
     pub(super) fn size(&self) -> Option<u64> {
-        rustix::fs::fstatvfs(&self.dir).ok().map(|stat| stat.f_blocks.saturating_mul(stat.f_frsize))
+        Some(VolumeSpace::of(&self.dir)?.total)
     }
 
     /// Free bytes on the folder's file system, if known.
     pub(super) fn free(&self) -> Option<u64> {
-        rustix::fs::fstatvfs(&self.dir).ok().map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))
+        Some(VolumeSpace::of(&self.dir)?.free)
     }
 
     pub(super) fn names(&self) -> std::io::Result<Vec<String>> {

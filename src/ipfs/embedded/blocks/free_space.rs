@@ -8,6 +8,7 @@
 
 use super::{Shared, StoreConfig};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::space::VolumeSpace;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -27,9 +28,7 @@ impl StoreConfig {
     /// The reserve of a store in this folder, which exists: [`StoreConfig::RESERVE`], or less on a small
     /// disk.
     pub(crate) fn reserve_in(folder: &Path) -> u64 {
-        rustix::fs::statvfs(folder).map_or(Self::RESERVE, |stat| {
-            Self::RESERVE.min(stat.f_blocks.saturating_mul(stat.f_frsize) / RESERVE_DIVISOR)
-        })
+        VolumeSpace::at(folder).map_or(Self::RESERVE, |disk| Self::RESERVE.min(disk.total / RESERVE_DIVISOR))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use crate::doctor::{disk, machine::field};
 use pinfold_base::error::{Context as _, Result};
+use pinfold_base::space::VolumeSpace;
 use pinfold_ipfs::removable::mounts;
 use pinfold_ipfs::unixfs::hash;
 use serde::Serialize;
@@ -50,8 +51,9 @@ pub(super) fn examine(folder: &Path, hashing_time: Duration) -> Result<Machine> 
 }
 
 pub(super) fn free_space(folder: &Path) -> std::io::Result<u64> {
-    let stat = rustix::fs::statvfs(folder)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    VolumeSpace::at(folder)
+        .map(|disk| disk.free)
+        .ok_or_else(|| std::io::Error::other("its free space is unknown"))
 }
 
 /// A board's name from its device tree; for a PC, its product name and its processor.

@@ -30,6 +30,7 @@ use pinfold_base::advice::here;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::lookup;
+use pinfold_base::space::VolumeSpace;
 use pinfold_base::text::counted;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -289,8 +290,8 @@ impl<const N: usize> Environment<N> {
     fn error(&self, doing: &str, error: heed::Error) -> Error {
         let error = lmdb_error(error).context(format!("{doing} the database in {}", self.dir.display()));
         // LMDB reports a write that a full disk cut short as "input/output error".
-        let space = || rustix::fs::statvfs(&self.dir).map(|s| s.f_bavail.saturating_mul(s.f_frsize));
-        if error.kind() == Kind::Io && space().is_ok_and(|free| free < MAP_ALIGNMENT as u64) {
+        let is_full = |disk: VolumeSpace| disk.free < MAP_ALIGNMENT as u64;
+        if error.kind() == Kind::Io && VolumeSpace::at(&self.dir).is_some_and(is_full) {
             return Error::full(format!("{error} (the disk is full)"));
         }
         error

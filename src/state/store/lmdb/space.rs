@@ -15,6 +15,7 @@
 use parking_lot::Mutex;
 use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::space::VolumeSpace;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -126,12 +127,8 @@ impl SpaceMonitor {
         match *seen {
             Some((at, measured)) if at.elapsed() < SAMPLE_TTL => Some(measured),
             _ => {
-                let stat = rustix::fs::statvfs(&self.dir).ok()?;
-                let total = stat.f_blocks.saturating_mul(stat.f_frsize);
-                let measured = SpaceSample {
-                    free: stat.f_bavail.saturating_mul(stat.f_frsize),
-                    reserve: self.reserve.min(total / MAX_RESERVE_DIVISOR),
-                };
+                let VolumeSpace { free, total } = VolumeSpace::at(&self.dir)?;
+                let measured = SpaceSample { free, reserve: self.reserve.min(total / MAX_RESERVE_DIVISOR) };
                 *seen = Some((Instant::now(), measured));
                 drop(seen);
                 let spare = measured.reserve / SPARE_DIVISOR;
