@@ -5,6 +5,7 @@
 //! behind.
 
 mod numbers;
+pub mod pages;
 mod run;
 mod set;
 mod sorted_file;

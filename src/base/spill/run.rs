@@ -1,20 +1,19 @@
 //! Sorted runs in temporary files: writing, reading and merging them. All of it blocks.
 
+use super::pages::{PageRun, PageWriter, PAGE, PAYLOAD};
 use crate::error::Error;
 use crate::space::VolumeSpace;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::fs::File;
-use std::io::{self, BufWriter, Read, Seek as _};
+use std::io::{self, Read};
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Bytes that stay free for the Raft log, which is on the same disk.
 const KEPT_FREE: u64 = 16 << 20;
-const WRITE_BUFFER: usize = 32 << 10;
+const BUFFERED_PAGES: usize = 8;
 
 static FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
 
@@ -40,7 +39,8 @@ pub(super) fn failed(error: io::Error) -> Error {
 /// A part of a file. Reading consumes it from the front.
 #[derive(Clone)]
 pub(super) struct Run {
-    pub(super) file: Arc<File>,
+    pub(super) pages: PageRun,
+    /// The unread part of their payload.
     range: Range<u64>,
 }
 
@@ -49,20 +49,18 @@ impl Run {
     pub(super) fn write(
         after: Option<&Run>,
         bytes: u64,
-        fill: impl FnOnce(&mut BufWriter<&File>) -> io::Result<()>,
+        fill: impl FnOnce(&mut PageWriter) -> io::Result<()>,
     ) -> io::Result<Run> {
         let file = match after {
-            Some(run) => run.file.clone(),
+            Some(run) => run.pages.file.clone(),
             None => Arc::new(tempfile::tempfile_in(folder())?),
         };
         if VolumeSpace::of(&file).is_some_and(|disk| disk.free < bytes + KEPT_FREE) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let start = (&*file).stream_position()?;
-        let mut out = BufWriter::with_capacity(WRITE_BUFFER, &*file);
+        let mut out = PageWriter::new(file, BUFFERED_PAGES)?;
         fill(&mut out)?;
-        let end = out.into_inner().map_err(io::IntoInnerError::into_error)?.stream_position()?;
-        Ok(Run { file, range: start..end })
+        Ok(Run { range: 0..out.position(), pages: out.finish()? })
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -72,8 +70,13 @@ impl Run {
 
 impl Read for Run {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.size().min(buffer.len() as u64) as usize;
-        self.file.read_exact_at(&mut buffer[..length], self.range.start)?;
+        let offset = (self.range.start % PAYLOAD as u64) as usize;
+        let length = self.size().min(buffer.len().min(PAYLOAD - offset) as u64) as usize;
+        if length > 0 {
+            let mut page = [0; PAGE];
+            self.pages.read(self.range.start / PAYLOAD as u64, &mut page)?;
+            buffer[..length].copy_from_slice(&page[offset..][..length]);
+        }
         self.range.start += length as u64;
         Ok(length)
     }

@@ -1,15 +1,15 @@
 //! Temporary files of sorted 64-bit numbers, in which a lookup reads one page. All of it blocks.
 
+use super::pages;
 use super::run::{merge, Run};
 use std::io::{self, BufReader, Read as _, Write as _};
 use std::ops::RangeInclusive;
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 /// Bytes of a number.
 const WIDTH: usize = 8;
 /// Numbers that a lookup reads of each file.
-const PAGE: usize = 512;
+const PAGE: usize = pages::PAYLOAD / WIDTH;
 /// Each file is over this many times as long as the next, so there are few.
 const GROWTH: u64 = 4;
 
@@ -67,8 +67,9 @@ impl SortedFile {
         for page in pages_up_to(range.start()).saturating_sub(1)..pages_up_to(range.end()) {
             let start = page as u64 * (PAGE * WIDTH) as u64;
             let length = ((self.run.size() - start) / WIDTH as u64).min(PAGE as u64);
-            let page = &mut [[0; WIDTH]; PAGE][..length as usize];
-            self.run.file.read_exact_at(page.as_flattened_mut(), start)?;
+            let mut numbers = [[0; WIDTH]; pages::PAGE / WIDTH];
+            self.run.pages.read(page as u64, numbers.as_flattened_mut())?;
+            let page = &numbers[..length as usize];
             let rest = &page[page.partition_point(|bytes| u64::from_ne_bytes(*bytes) < *range.start())..];
             found.extend(rest.iter().copied().map(u64::from_ne_bytes).take_while(|n| n <= range.end()));
         }

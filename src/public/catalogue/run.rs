@@ -1,20 +1,18 @@
 //! Sorted rows in a write-once file. The file is unlinked, so it does not outlive the process.
 //!
-//! A page holds a checksum, whole rows, and zeros. A row is the length of its value, its key, its owner and
+//! A page holds whole rows, and then zeros. A row is the length of its value, its key, its owner and
 //! the value.
 
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::space::VolumeSpace;
+use pinfold_base::spill::pages::{PageRun, PageWriter, PAGE, PAYLOAD};
 use rustix::fs::{AtFlags, Mode, OFlags};
 use std::fs::File;
-use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::ops::RangeInclusive;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-const PAGE: usize = 4096;
-const CHECKSUM: usize = 4;
+const MAX_ROW: usize = 9 + u8::MAX as usize;
 /// Bytes that are read or written at once in a merge, so that a hard disk seldom seeks.
 const CHUNK: usize = 32 * PAGE;
 /// Pages between two flushes. A backlog would delay the flushes of the Raft log on the same card.
@@ -88,23 +86,15 @@ impl RunFolder {
 }
 
 pub(super) struct Run {
-    file: File,
+    pages: PageRun,
     /// The first key of each page.
     first_keys: Vec<u32>,
     last_key: u32,
-    /// Makes a page of another file, or from another position, fail its checksum.
-    seed: u32,
 }
 
 impl Run {
     pub fn size(&self) -> u64 {
         self.first_keys.len() as u64 * PAGE as u64
-    }
-
-    fn checksum(&self, number: usize, page: &[u8]) -> [u8; CHECKSUM] {
-        let mut hasher = crc32fast::Hasher::new_with_initial(self.seed ^ number as u32);
-        hasher.update(&page[CHECKSUM..]);
-        hasher.finalize().to_le_bytes()
     }
 
     pub fn rows(&self) -> Result<Cursor<'_>> {
@@ -152,77 +142,57 @@ impl<'a> Cursor<'a> {
     pub fn advance(&mut self) -> Result<()> {
         self.rest.start += self.row().map_or(0, |row| row.size());
         if self.rest.is_empty() || self.pages[self.rest.start] == 0 {
-            let mut page = self.rest.end;
+            let mut page = self.rest.end.next_multiple_of(PAGE);
             if page == self.pages.len() {
                 self.read()
                     .map_err(|why| Error::corrupt(format!("cannot read the list of public blocks: {why}")))?;
                 page = 0;
             }
-            self.rest = page + CHECKSUM..page + PAGE;
+            self.rest = page..page + PAYLOAD;
         }
         Ok(())
     }
 
     fn read(&mut self) -> io::Result<()> {
         self.pages.truncate(self.unread.len().saturating_mul(PAGE));
-        self.run.file.read_exact_at(&mut self.pages, self.unread.start as u64 * PAGE as u64)?;
-        for (page, number) in self.pages.chunks(PAGE).zip(&mut self.unread) {
-            if page[..CHECKSUM] != self.run.checksum(number, page) {
-                return Err(io::Error::other("wrong checksum"));
-            }
-        }
+        self.run.pages.read(self.unread.start as u64, &mut self.pages)?;
+        self.unread.start += self.pages.len() / PAGE;
         Ok(())
     }
 }
 
 pub(super) struct RunWriter {
-    run: Run,
-    pages: Vec<u8>,
-    /// Bytes left in the last page.
-    page_free: usize,
+    pages: PageWriter,
+    first_keys: Vec<u32>,
+    last_key: u32,
 }
 
 impl RunWriter {
     pub fn new(folder: &RunFolder) -> Result<RunWriter> {
-        let seed = RandomState::new().hash_one(()) as u32;
-        let run = Run { file: folder.create().context(WRITING)?, first_keys: Vec::new(), last_key: 0, seed };
-        Ok(RunWriter { run, pages: Vec::with_capacity(CHUNK), page_free: 0 })
+        let pages = folder.create().and_then(|file| PageWriter::new(file.into(), CHUNK / PAGE));
+        Ok(RunWriter { pages: pages.context(WRITING)?, first_keys: Vec::new(), last_key: 0 })
     }
 
     /// Rows must come in the order of their keys.
     pub fn push(&mut self, row: Row<'_>) -> Result<()> {
-        if row.size() > self.page_free {
-            if self.pages.len() == CHUNK {
-                self.write().context(WRITING)?;
+        if row.size() > self.pages.free_in_page() {
+            self.pages.end_page().context(WRITING)?;
+        }
+        if self.pages.free_in_page() == PAYLOAD {
+            self.first_keys.push(row.key);
+            if self.first_keys.len().is_multiple_of(FLUSH_PAGES) {
+                self.pages.flush().context(WRITING)?;
             }
-            self.pages.resize(self.pages.len() + PAGE, 0);
-            self.page_free = PAGE - CHECKSUM;
-            self.run.first_keys.push(row.key);
         }
-        let start = self.pages.len() - self.page_free;
-        row.encode(&mut self.pages[start..]);
-        self.page_free -= row.size();
-        self.run.last_key = row.key;
-        Ok(())
+        let bytes = &mut [0; MAX_ROW][..row.size()];
+        row.encode(bytes);
+        self.last_key = row.key;
+        self.pages.write_all(bytes).context(WRITING)
     }
 
-    fn write(&mut self) -> io::Result<()> {
-        let count = self.run.first_keys.len();
-        for (page, number) in self.pages.rchunks_mut(PAGE).zip((0..count).rev()) {
-            let checksum = self.run.checksum(number, page);
-            page[..CHECKSUM].copy_from_slice(&checksum);
-        }
-        self.run.file.write_all(&self.pages)?;
-        self.pages.clear();
-        if count.is_multiple_of(FLUSH_PAGES) {
-            self.run.file.sync_data()?;
-        }
-        Ok(())
-    }
-
-    pub fn finish(mut self) -> Result<Run> {
-        self.write().context(WRITING)?;
-        self.run.first_keys.shrink_to_fit();
-        Ok(self.run)
+    pub fn finish(self) -> Result<Run> {
+        let RunWriter { pages, mut first_keys, last_key } = self;
+        first_keys.shrink_to_fit();
+        Ok(Run { pages: pages.finish().context(WRITING)?, first_keys, last_key })
     }
 }
