@@ -11,7 +11,7 @@
 //! | `access` | access logs in files |
 //! | `access_control` | who is let in, the same at every listener |
 //! | `auth`, `browsers`, `cors` | authentication, and `Host` and `Origin` checks |
-//! | `recheck` | aborting a response when access is revoked |
+//! | `guarded_body`, `recheck` | aborting a response when access is revoked |
 //! | `local_user` | whether a program that connects runs as our own user |
 //! | `routes`, `middleware`, `query` | APIs whose routes are a table |
 //! | `prefix` | the path that a reverse proxy puts before ours |
@@ -26,6 +26,7 @@ pub mod browsers;
 pub mod cors;
 mod deadline_io;
 pub mod encryption;
+mod guarded_body;
 mod large_blocks;
 mod listen;
 mod local_user;

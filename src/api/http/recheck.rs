@@ -1,14 +1,12 @@
 //! Aborts a response when the caller loses access to its content.
 
-use super::{Response, ResponseBody};
-use bytes::Bytes;
+use super::guarded_body::{guarded, BodyGuard};
+use super::Response;
 use futures::future::{BoxFuture, FutureExt as _};
 use http_body_util::BodyExt as _;
-use hyper::body::{Body, Frame, SizeHint};
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::Result;
 use pinfold_files::Files;
 use pinfold_state::tree::Viewer;
-use std::pin::Pin;
 use std::task::{ready, Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -34,8 +32,7 @@ pub fn while_allowed(
     let index = files.applied_index();
     check(&files)?;
     let (check, checked) = (Box::new(check), (index, Instant::now()));
-    Ok(response
-        .map(|inner| RecheckedBody { inner, check, files, checked, is_first_poll: true }.boxed_unsync()))
+    Ok(guarded(response, RightsCheck { check, files, checked }))
 }
 
 /// Like [`while_allowed`], for as long as the caller may read the CIDs in these texts.
@@ -43,53 +40,38 @@ pub fn while_readable(response: Response, files: Files, texts: Vec<String>) -> R
     if !response.status().is_success() || *files.viewer() == Viewer::Board {
         return Ok(response);
     }
-    let response = response.map(|inner| {
-        let (files, texts, began) = (files.clone(), texts.clone(), Instant::now());
-        SearchedBody { inner, files, texts, began, spent: Duration::ZERO, searched: None, search: None }
-            .boxed_unsync()
-    });
+    let search = ContentSearch {
+        files: files.clone(),
+        texts: texts.clone(),
+        began: Instant::now(),
+        spent: Duration::ZERO,
+        searched: None,
+        search: None,
+    };
+    let response = guarded(response, search);
     while_allowed(response, files, move |files| texts.iter().try_for_each(|text| files.check_named(text)))
 }
 
-struct RecheckedBody {
-    inner: ResponseBody,
+struct RightsCheck {
     check: Box<dyn FnMut(&Files) -> Result<()> + Send>,
     files: Files,
     /// At which index of the log the last check passed, and when.
     checked: (u64, Instant),
-    /// A frame that is ready at once goes out with the head, which [`while_allowed`] has just checked.
-    is_first_poll: bool,
 }
 
-impl Body for RecheckedBody {
-    type Data = Bytes;
-    type Error = Error;
-
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>>>> {
-        let this = self.get_mut();
-        let is_first_poll = std::mem::take(&mut this.is_first_poll);
-        let next = ready!(Pin::new(&mut this.inner).poll_frame(cx));
-        let (index, (checked_index, checked_at)) = (this.files.applied_index(), this.checked);
-        let is_checked = is_first_poll || checked_index == index && checked_at.elapsed() < VALID_FOR;
-        if next.is_some() && !is_checked {
-            (this.check)(&this.files)?;
-            this.checked = (index, Instant::now());
+impl BodyGuard for RightsCheck {
+    fn check(&mut self, _: &mut Context<'_>, is_waiting: bool) -> Result<()> {
+        let (index, (checked_index, checked_at)) = (self.files.applied_index(), self.checked);
+        if !is_waiting && (checked_index != index || checked_at.elapsed() >= VALID_FOR) {
+            (self.check)(&self.files)?;
+            self.checked = (index, Instant::now());
         }
-        Poll::Ready(next)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        Ok(())
     }
 }
 
 /// Checks CIDs that have no pins of their own. Finding their entries takes too long to do it while polling.
-struct SearchedBody {
-    inner: ResponseBody,
+struct ContentSearch {
     files: Files,
     texts: Vec<String>,
     began: Instant,
@@ -100,33 +82,21 @@ struct SearchedBody {
     search: Option<BoxFuture<'static, Result<Duration>>>,
 }
 
-impl Body for SearchedBody {
-    type Data = Bytes;
-    type Error = Error;
-
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>>>> {
-        let this = self.get_mut();
-        let index = Some(this.files.applied_index());
-        let is_due = this.search.is_none() && this.searched != index;
-        if is_due && this.spent <= SEARCH_ALLOWANCE + this.began.elapsed() / SEARCH_SHARE {
-            let (files, texts, start) = (this.files.clone(), this.texts.clone(), Instant::now());
-            this.search =
+impl BodyGuard for ContentSearch {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        let index = Some(self.files.applied_index());
+        let is_due = self.search.is_none() && self.searched != index;
+        if is_due && self.spent <= SEARCH_ALLOWANCE + self.began.elapsed() / SEARCH_SHARE {
+            let (files, texts, start) = (self.files.clone(), self.texts.clone(), Instant::now());
+            self.search =
                 Some(async move { files.check_contents(&texts).await.map(|()| start.elapsed()) }.boxed());
-            this.searched = index;
+            self.searched = index;
         }
-        if let Some(search) = &mut this.search {
+        if let Some(search) = &mut self.search {
             let took = ready!(search.poll_unpin(cx));
-            this.search = None;
-            this.spent += took?;
+            self.search = None;
+            self.spent += took?;
         }
-        Pin::new(&mut this.inner).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        Poll::Ready(Ok(()))
     }
 }

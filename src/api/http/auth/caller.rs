@@ -4,11 +4,9 @@
 //! [`LoginLease`].
 
 use super::{Account, LoginState};
-use crate::http::{LoggedUser, Response, ResponseBody};
-use bytes::Bytes;
+use crate::http::guarded_body::{guarded, BodyGuard};
+use crate::http::{LoggedUser, Response};
 use futures::FutureExt as _;
-use http_body_util::BodyExt as _;
-use hyper::body::{Body, Frame, SizeHint};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
@@ -21,9 +19,8 @@ use pinfold_cluster::Principal;
 use pinfold_net::Key;
 use pinfold_state::roster::{self, Author, Token};
 use pinfold_state::tree::Viewer;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Context;
 use std::time::Duration;
 
 /// How often an idle stream rechecks its caller's login.
@@ -183,8 +180,7 @@ impl Caller {
     pub fn bind(caller: Option<Arc<Caller>>, mut response: Response) -> Response {
         let Some(caller) = caller else { return response };
         response.extensions_mut().insert(LoggedUser(caller.name()));
-        response
-            .map(|inner| LeasedBody { inner, lease: LoginLease::new(caller), begun: false }.boxed_unsync())
+        guarded(response, LoginLease::new(caller))
     }
 }
 
@@ -212,33 +208,8 @@ impl LoginLease {
     }
 }
 
-struct LeasedBody {
-    inner: ResponseBody,
-    lease: LoginLease,
-    /// Whether the body has been polled. A first frame that is ready immediately is sent unchecked, as it may
-    /// be the response to signing out.
-    begun: bool,
-}
-
-impl Body for LeasedBody {
-    type Data = Bytes;
-    type Error = Error;
-
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>>>> {
-        let this = self.get_mut();
-        let next = Pin::new(&mut this.inner).poll_frame(cx);
-        let is_first = !std::mem::replace(&mut this.begun, true);
-        if !(matches!(next, Poll::Ready(None)) || is_first && next.is_ready()) {
-            this.lease.check(cx)?;
-        }
-        next
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+impl BodyGuard for LoginLease {
+    fn check(&mut self, cx: &mut Context<'_>, _: bool) -> Result<()> {
+        LoginLease::check(self, cx)
     }
 }
