@@ -52,7 +52,7 @@ use crate::damage::AffectedFile;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::humanize;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::fs;
 use std::path::Path;
@@ -117,22 +117,22 @@ pub(super) fn names_in(folder: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-#[derive(Default, Serialize)]
-pub(super) struct CopySummary {
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct CopySummary<Files = Vec<AffectedFile>> {
     /// Pins whose content the backup holds.
-    pins: u64,
+    pub(super) pins: u64,
     new: u64,
     /// The size of what was copied, as an archive for each new pin.
-    bytes: u64,
+    pub(super) bytes: u64,
     /// Pins whose content is partly or entirely missing from the backup, although the cluster may have had it.
     pub(super) unavailable: u64,
-    #[serde(serialize_with = "as_count")]
+    #[serde(serialize_with = "as_count", skip_deserializing)]
     pub(super) never_fetched: CidSet,
-    affected_files: Vec<AffectedFile>,
+    pub(super) affected_files: Files,
     /// Bytes of older archives that were verified.
-    scrubbed: u64,
+    pub(super) scrubbed: u64,
     /// Archives that were found damaged or missing.
-    damaged: u64,
+    pub(super) damaged: u64,
 }
 
 fn as_count<S: serde::Serializer>(set: &CidSet, serializer: S) -> Result<S::Ok, S::Error> {

@@ -3,7 +3,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `save`, `restore` | the two commands |
+//! | `save`, `restore`, `reports` | the two commands, and their results |
 //! | `jobs`, `listing` | running them for a peer; what a peer reads of a folder itself |
 //! | `manifest`, `cid_set` | the files of one backup |
 //! | `files` | which backups a folder has; removing one |
@@ -41,6 +41,7 @@ pub mod marks;
 mod pack;
 mod reading;
 mod records;
+mod reports;
 pub mod restore;
 mod retention;
 pub mod save;

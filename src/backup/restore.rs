@@ -26,11 +26,12 @@ mod tree;
 use super::archives::store::ArchiveStore;
 use crate::checked::VerifiedSource;
 use crate::compat;
-use crate::damage::{AffectedFile, DamageReport};
+use crate::damage::DamageReport;
 use crate::inventory;
 use crate::list::{key, PinList};
 use crate::manifest::{BackupPart, Manifest};
 use crate::reading::{self, BackupVisitor, SavedBackup};
+use crate::reports::RestoreReport;
 use crate::retention::{most_complete, BackupOwner};
 use crate::source::BackupBlocks;
 use crate::{tell_left_out, STANDARD_STREAM};
@@ -48,14 +49,12 @@ use pinfold_client::older_boards;
 use pinfold_client::output::{Encoding, Output};
 use pinfold_client::progress::{Progress, Unit};
 use pinfold_client::{Client, MAX_ANSWER};
-use pinfold_cluster::backup::LeftOut;
-use pinfold_cluster::{ImportSummary, RefusedLine};
-use pinfold_files::{MergeChange, TreeReport, TreeRules};
+use pinfold_cluster::RefusedLine;
+use pinfold_files::{TreeReport, TreeRules};
 use pinfold_state::PinMode;
 use scope::{Relevance, RestoreScope};
 use sending::{PinSender, RestoreRules, SentPins};
 use serde::de::DeserializeOwned;
-use serde::Serialize;
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write as _};
@@ -68,32 +67,6 @@ pub struct RestoreOptions {
     pub accounts: bool,
     pub no_accounts: bool,
     pub dry_run: bool,
-}
-
-/// The result, as `--enc json` prints it.
-#[derive(Default, Serialize)]
-struct RestoreReport {
-    #[serde(flatten)]
-    pins: ImportSummary,
-    /// Pins whose content was restored.
-    content: u64,
-    /// Pins whose content was not restored, although the backup should have it. Standard error names each.
-    without_content: u64,
-    /// Pins of which a board could not make its copy. Standard error names each.
-    short_of_copies: u64,
-    /// Files and folders that were added.
-    entries: u64,
-    /// Files whose content the backup lacks.
-    affected_files: Vec<AffectedFile>,
-    /// Entries that needed special handling, or differ from the backup.
-    changes: Vec<MergeChange>,
-    /// Whether accounts were restored.
-    accounts: bool,
-    /// Anything else that was not restored.
-    missing: Vec<String>,
-    notes: Vec<String>,
-    /// What the backup never had.
-    left_out: Vec<LeftOut>,
 }
 
 impl RestoreReport {
@@ -157,7 +130,8 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     restoring.send_the_rest(&saved)?;
     let Restorer { sender, scope, findings, rules: pin_rules, .. } = restoring;
     let sent = sender.finish();
-    let mut report = RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
+    let mut report: RestoreReport =
+        RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
     report.add_pins(&saved, &scope, &findings, &sent)?;
     let mut merged = match is_older_board {
         true => saved.tree().map(|file| compat::restore::merge_tree(client, file, &rules)).transpose()?,

@@ -8,6 +8,7 @@ use super::snapshot::{FetchedSnapshot, WithSecrets};
 use super::{files, snapshot, tell_left_out};
 use crate::archives::lock::FolderLock;
 use crate::archives::{self, CopySummary, TarTarget};
+use crate::reports::{BackupReport, FolderReport};
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::durable::make_folder;
@@ -129,19 +130,20 @@ fn report(
     let secrets = has_secrets.then(|| dir.join(BackupPart::Secrets.name(number)).display().to_string());
     let left_out = manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
     match (encoding, &copied) {
-        (Encoding::Json, _) => out.json(&json!({
-            "list": list.display().to_string(),
-            "saved": not_saved.is_none(),
-            "reason": not_saved,
-            "pins": pins,
-            "secrets": secrets,
-            "content": copied,
-            "left_out": left_out,
-            "dropped": shown(&rotation.dropped),
-            "spared": shown(&rotation.spared),
-            "others": shown(&rotation.others),
-            "backups": rotation.conditions,
-        }))?,
+        (Encoding::Json, _) => {
+            let backup = BackupReport {
+                list: list.display().to_string(),
+                saved: not_saved.is_none(),
+                reason: not_saved.map(str::to_owned),
+                pins,
+                secrets: secrets.clone(),
+                content: &copied,
+                left_out: left_out.clone(),
+            };
+            let [dropped, spared, others] =
+                [&rotation.dropped[..], &rotation.spared, &rotation.others].map(shown);
+            out.json(&json!(FolderReport { backup, dropped, spared, others, backups: &rotation.conditions }))?
+        }
         (Encoding::Text, Some(copied)) => {
             out.text(&copied.text(&dir.join(archives::FOLDER).display().to_string()))?
         }
@@ -188,16 +190,10 @@ pub fn into_stream(client: &Client, with_content: bool, secrets: WithSecrets, en
     let secrets = files.contains_key(&BackupPart::Secrets).then(|| BackupPart::Secrets.name(STREAM_NUMBER));
     let left_out = manifest.left_out();
     if encoding == Encoding::Json {
-        let report = json!({
-            "list": BackupPart::List.name(STREAM_NUMBER),
-            "saved": true,
-            "reason": null,
-            "pins": manifest.pins,
-            "secrets": secrets,
-            "content": copied,
-            "left_out": left_out,
-        });
-        write!(io::stderr(), "{}", pretty(&report))?;
+        let (list, pins) = (BackupPart::List.name(STREAM_NUMBER), manifest.pins);
+        let report =
+            BackupReport { list, saved: true, reason: None, pins, secrets, content: &copied, left_out };
+        write!(io::stderr(), "{}", pretty(&json!(report)))?;
     } else {
         copied.as_ref().map(|copied| write!(io::stderr(), "{}", copied.text("the archive"))).transpose()?;
         secrets.as_deref().map(tell_secrets).transpose()?;

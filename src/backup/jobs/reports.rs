@@ -4,15 +4,15 @@
 
 use super::child::JobOutput;
 use super::folder::OpenFolder;
+use crate::archives::CopySummary;
+use crate::reports::{BackupReport, PreviewReport, RestoreReport};
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::text::counted;
 use pinfold_base::types::ErrorBody;
-use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::backup_jobs::{BackupTotals, ListedChange, RestoreSummary};
 use pinfold_state::codec::cut;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::Deserialize;
 use std::io::{BufReader, Seek as _};
 
 /// Maximum number of messages of one kind, and maximum length of a message or path in bytes.
@@ -21,49 +21,6 @@ const MAX_TEXT: usize = 1_024;
 
 /// A list of which only the length is kept.
 type Counted = Vec<IgnoredAny>;
-
-#[derive(Deserialize)]
-struct BackupReport {
-    pins: u64,
-    content: ContentReport,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ContentReport {
-    pins: u64,
-    bytes: u64,
-    scrubbed: u64,
-    damaged: u64,
-    unavailable: u64,
-    affected_files: Counted,
-}
-
-/// What a restore and its dry run both print.
-#[derive(Deserialize)]
-struct MergeReport {
-    entries: u64,
-    changes: Vec<ListedChange>,
-    missing: Vec<String>,
-    notes: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct PreviewReport {
-    pin_count: u64,
-    accounts: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct PinsReport {
-    added: u64,
-    refused: u64,
-    without_content: u64,
-    short_of_copies: u64,
-    #[serde(default)]
-    left_out: Vec<LeftOut>,
-    affected_files: Counted,
-}
 
 impl JobOutput {
     fn json<T: DeserializeOwned>(&self) -> Option<T> {
@@ -95,9 +52,9 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
             folder.path
         )));
     }
-    let report: BackupReport =
+    let report: BackupReport<CopySummary<Counted>> =
         output.report().map_err(|error| error.context(format!("in {:?}", folder.path)))?;
-    let ContentReport { pins, bytes, scrubbed, damaged, unavailable, affected_files } = report.content;
+    let CopySummary { pins, bytes, scrubbed, damaged, unavailable, affected_files, .. } = report.content;
     if report.pins == 0 && pins + unavailable > 0 {
         return Err(Error::conflict(
             "the cluster is empty, and an empty backup does not replace ones with content: restore one, or choose another folder",
@@ -120,36 +77,49 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
     Ok(BackupTotals { new_bytes: bytes, verified_bytes: scrubbed, damaged, free_bytes: folder.free_bytes() })
 }
 
-pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
-    let MergeReport { entries, mut changes, missing, notes } = output.report()?;
+/// What a restore and its dry run both report.
+fn merged(
+    entries: u64,
+    mut changes: Vec<ListedChange>,
+    missing: &[String],
+    notes: &[String],
+) -> RestoreSummary {
     for text in changes.iter_mut().flat_map(|change| [&mut change.path, &mut change.detail]) {
         text.truncate(cut(text, MAX_TEXT).len());
     }
-    let mut summary = RestoreSummary {
+    RestoreSummary {
         entries,
         changes,
-        missing: sentences(&missing),
-        notes: sentences(&notes),
+        missing: sentences(missing),
+        notes: sentences(notes),
         ..RestoreSummary::default()
-    };
-    if is_preview {
-        let PreviewReport { pin_count, accounts } = output.report()?;
-        return Ok(RestoreSummary { pins: pin_count, accounts: sentences(&accounts), ..summary });
     }
-    let pins: PinsReport = output.report()?;
+}
+
+pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
+    if is_preview {
+        let PreviewReport { pin_count, entries, changes, accounts, missing, notes, .. } = output.report()?;
+        return Ok(RestoreSummary {
+            pins: pin_count,
+            accounts: sentences(&accounts),
+            ..merged(entries, changes, &missing, &notes)
+        });
+    }
+    let report: RestoreReport<Counted, _> = output.report()?;
+    let mut summary = merged(report.entries, report.changes, &report.missing, &report.notes);
     for (count, noun, what) in [
         (
-            pins.affected_files.len() as u64,
+            report.affected_files.len() as u64,
             "file",
             "that this backup has only in part or not at all: try another backup",
         ),
-        (pins.without_content, "pin", "with missing or damaged content"),
-        (pins.refused, "pin", "that the cluster refused: check that it has enough boards and space"),
-        (pins.short_of_copies, "pin", "with too few copies: check the boards' free space"),
+        (report.without_content, "pin", "with missing or damaged content"),
+        (report.pins.refused, "pin", "that the cluster refused: check that it has enough boards and space"),
+        (report.short_of_copies, "pin", "with too few copies: check the boards' free space"),
     ] {
         summary.missing.extend((count > 0).then(|| format!("{} {what}", counted(count, noun))));
     }
-    if pins.without_content == 0 && pins.left_out.iter().any(|left_out| left_out.what == "content") {
+    if report.without_content == 0 && report.left_out.iter().any(|left_out| left_out.what == "content") {
         summary.notes.push(
             "this backup lacks content, so some files can be read only if a board still has them".to_owned(),
         );
@@ -157,7 +127,7 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
     if !output.status.success() && summary.missing.is_empty() {
         return Err(output.failure());
     }
-    Ok(RestoreSummary { pins: pins.added, ..summary })
+    Ok(RestoreSummary { pins: report.pins.added, ..summary })
 }
 
 /// Strips names from messages and merges duplicates.

@@ -6,6 +6,7 @@ use super::{tree, RestoreReport};
 use crate::damage::DamageReport;
 use crate::list::key;
 use crate::reading::SavedBackup;
+use crate::reports::PreviewReport;
 use hyper::Method;
 use pinfold_base::log::plain;
 use pinfold_base::types::PinJson;
@@ -42,8 +43,15 @@ pub fn run(
     report.tell_notes()?;
     if out.encoding == Encoding::Json {
         let RestoreReport { entries, changes, missing, notes, .. } = report;
-        let plan = json!({ "pins": pins, "pin_count": count, "entries": entries, "changes": changes, "accounts": accounts, "missing": missing, "notes": notes });
-        return out.json(&plan);
+        return out.json(&json!(PreviewReport {
+            pins,
+            pin_count: count,
+            entries,
+            changes,
+            accounts,
+            missing,
+            notes
+        }));
     }
     let pinned = pins.iter().map(|pin| format!("the pin {pin}"));
     let lines = pinned.chain(accounts).map(|what| format!("{what}: comes back"));
