@@ -92,6 +92,8 @@ pub struct Client {
     trust: ServerTrust,
     /// Whether errors may point to `pinfold login`.
     suggests_login: bool,
+    /// Whether errors may point to `--host`, which local commands lack.
+    suggests_host: bool,
     https: HttpsReason,
     debug: bool,
     /// The folder that the addresses come from, and the id of its peer.
@@ -196,6 +198,7 @@ impl Client {
             timeout: options.timeout,
             trust,
             suggests_login: false,
+            suggests_host: true,
             https: HttpsReason::Not,
             debug: options.debug,
             owner: None,

@@ -5,28 +5,27 @@
 //! that is hashed, an expiring token signed with it. The certificate is not verified: it is our own file on
 //! our own machine, and may be the very thing that is broken.
 
-use bytes::Bytes;
-use hyper::header::AUTHORIZATION;
-use hyper::{Method, Request, StatusCode};
+use crate::failure::{Failure, Outcome};
+use crate::output::Encoding;
+use crate::stream::StreamedResponse;
+use crate::{Client, ClientOptions, MAX_ANSWER};
+use hyper::Method;
 use pinfold_base::advice::command;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::lookup::hint;
 use pinfold_base::password::{Password, PREFIX};
-use pinfold_base::runtime;
+use pinfold_base::tls::ServerTrust;
 use pinfold_base::token::{self, TokenPayload};
 use pinfold_base::types::ErrorBody;
 use pinfold_config::address::socket_path;
 use pinfold_config::{host_port, Config, PeerFolder, RestApiConfig, Secret};
 use serde_json::Value;
-use std::fmt::Display;
 use std::time::Duration;
 
 /// Life of a token that is signed for one command. A transfer ends with its token, and may take hours.
 pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3_600);
-/// Largest answer that is read, bytes.
-const MAX_ANSWER: usize = 16 << 20;
 
 /// Where the API of a folder's peer is, seen from this machine, and how to authenticate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,9 +79,10 @@ fn authorization(api: &RestApiConfig, secret: &Secret) -> Result<Option<String>>
     Ok(token::issue(&claims, &password, secret.psk().as_ref()).map(|token| format!("Bearer {token}")))
 }
 
-/// A blocking client for a folder's daemon.
+/// A [`Client`] for local commands, whose errors have the exit codes of [`Kind`].
 pub struct OwnApi {
-    at: FolderApi,
+    client: Client,
+    url: String,
     limit: Duration,
 }
 
@@ -92,7 +92,23 @@ impl OwnApi {
         let api = config.restapi.as_ref().ok_or_else(|| {
             Error::invalid("api.restapi is off in service.json, so the daemon cannot be queried")
         })?;
-        Ok(OwnApi { at: FolderApi::of(folder, api, &config.cluster.secret)?, limit })
+        let FolderApi { socket, endpoints, authorization } =
+            FolderApi::of(folder, api, &config.cluster.secret)?;
+        let options = ClientOptions { timeout: Some(limit), ..ClientOptions::default() };
+        let (url, first) = (
+            endpoints[0].label(),
+            Client::at(endpoints[0].clone(), ServerTrust::Any, authorization, &options),
+        );
+        // A daemon that was killed leaves its socket behind, so the other addresses follow it.
+        Ok(OwnApi {
+            client: Client {
+                endpoints: socket.into_iter().chain(endpoints).collect(),
+                suggests_host: false,
+                ..first
+            },
+            url,
+            limit,
+        })
     }
 
     /// Asks only through the folder's socket, where no other peer can answer and nothing is refused.
@@ -110,12 +126,13 @@ impl OwnApi {
                 "the peer of {at} is not running: start it first, with `{start}` or as a service"
             ))
         })?;
-        api.at.endpoints = vec![Endpoint { place: Address::Unix(socket), https: false }];
+        api.client.endpoints = vec![Endpoint { place: Address::Unix(socket), https: false }];
+        api.url = api.client.endpoints[0].label();
         Ok(api)
     }
 
     pub fn url(&self) -> String {
-        self.at.endpoints[0].label()
+        self.url.clone()
     }
 
     /// Sends a GET and returns the JSON response. Blocks.
@@ -128,7 +145,7 @@ impl OwnApi {
 
     /// Sends a request without a body and returns the JSON response. Blocks.
     pub fn send(&self, method: &Method, path: &str) -> Result<Value> {
-        self.send_body(method, path, Bytes::new())
+        self.read(path, self.client.open(method, path))
     }
 
     /// Like [`OwnApi::send`], but deserialises the response. Blocks.
@@ -143,68 +160,37 @@ impl OwnApi {
 
     /// Posts JSON and returns the JSON response. Blocks.
     pub fn post(&self, path: &str, body: &Value) -> Result<Value> {
-        self.send_body(&Method::POST, path, body.to_string().into())
+        self.send_body(&Method::POST, path, body)
     }
 
     /// Like [`OwnApi::send`], with a body. Blocks.
-    pub fn send_body(&self, method: &Method, path: &str, body: Bytes) -> Result<Value> {
-        let (status, body) = self.request(method, path, body)?;
-        self.decode(path, status, &body)
+    pub fn send_body(&self, method: &Method, path: &str, body: &Value) -> Result<Value> {
+        self.read(path, self.client.open_with(method, path, body))
     }
 
     /// Like [`OwnApi::send`], but `None` if the daemon is too old to have the route. Blocks.
     pub fn send_if_known(&self, method: &Method, path: &str) -> Result<Option<Value>> {
-        match self.request(method, path, Bytes::new())? {
-            (StatusCode::NOT_FOUND, _) => Ok(None),
-            (status, body) => self.decode(path, status, &body).map(Some),
+        match self.client.open(method, path) {
+            Err(Failure::Api(ErrorBody { code: 404, .. })) => Ok(None),
+            answer => self.read(path, answer).map(Some),
         }
     }
 
-    fn request(&self, method: &Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
-        let asking = runtime::timeout(self.limit, "asking the daemon", self.exchange(method, path, body));
-        runtime::block_on(asking).map_err(|e| Error::unavailable(e.to_string()))
-    }
-
-    fn decode(&self, path: &str, status: StatusCode, body: &[u8]) -> Result<Value> {
-        let body = String::from_utf8_lossy(body);
-        if status.as_u16() >= 400 {
-            let message: Option<ErrorBody> = serde_json::from_str(&body).ok();
-            let message = message.map_or_else(
-                || format!("status {}: {}", status.as_u16(), body.trim()),
-                |error| error.message,
-            );
-            return Err(Error::new(Kind::Conflict, message));
-        }
-        // Streamed answers are one value per line.
-        let values: std::result::Result<Vec<Value>, _> =
-            serde_json::Deserializer::from_str(&body).into_iter().collect();
-        let mut values =
-            values.map_err(|e| Error::corrupt(format!("{}{path} returned invalid JSON: {e}", self.url())))?;
-        Ok(if values.len() == 1 { values.remove(0) } else { Value::Array(values) })
-    }
-
-    /// Status and body of the answer.
-    async fn exchange(&self, method: &Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
-        let failed = |error: &dyn Display| Error::unavailable(error.to_string());
-        let mut refused = None;
-        for endpoint in self.at.socket.iter().chain(&self.at.endpoints) {
-            // A daemon that was killed leaves its socket behind.
-            let plain = match endpoint.connect().await {
-                Ok(plain) => plain,
-                Err(error) => {
-                    refused = Some(failed(&error));
-                    continue;
+    fn read(&self, path: &str, answer: Outcome<StreamedResponse>) -> Result<Value> {
+        let body =
+            answer.and_then(|mut answer| answer.read_whole(MAX_ANSWER)).map_err(|failure| match failure {
+                // Scripts know a refusal by the exit code of a conflict, whatever its HTTP status.
+                Failure::Api(refusal) => Error::conflict(refusal.message),
+                Failure::Deadline(_) => {
+                    Error::unavailable(format!("asking the daemon: no answer within {:?}", self.limit))
                 }
-            };
-            let wire =
-                endpoint.secure(plain, &pinfold_base::tls::ServerTrust::Any).await.map_err(|e| failed(&e))?;
-            let mut request = Request::builder().method(method).uri(path);
-            if let Some(authorization) = &self.at.authorization {
-                request = request.header(AUTHORIZATION, authorization);
-            }
-            return endpoint.exchange(wire, request, body, MAX_ANSWER).await;
-        }
-        Err(refused.unwrap_or_else(|| Error::internal("a folder's API has at least one address")))
+                other => Error::unavailable(other.sentence(Encoding::Text).unwrap_or_default()),
+            })?;
+        // Streamed answers are one value per line.
+        let values: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&body).into_iter().collect();
+        let mut values =
+            values.map_err(|e| Error::corrupt(format!("{}{path} returned invalid JSON: {e}", self.url)))?;
+        Ok(if values.len() == 1 { values.remove(0) } else { Value::Array(values) })
     }
 }
 

@@ -68,6 +68,7 @@ async fn connect(client: &Client, endpoint: &Endpoint, method: &Method) -> Outco
     };
     runtime::timeout(limit, "connecting", connecting).await.map_err(|e| match e.kind() {
         Kind::Timeout => Failure::Transport(format!("{method} {label}: no answer within {limit:?}")),
+        Kind::Unavailable if !client.suggests_host => Failure::Transport("connection refused".into()),
         Kind::Unavailable => {
             let is_lost = client.suggests_login && endpoint.is_this_machine();
             Failure::Transport(

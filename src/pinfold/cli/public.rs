@@ -147,7 +147,7 @@ fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome 
         peer.send(if public { &Method::POST } else { &Method::DELETE }, &format!("/public/{cid}"))?;
     } else {
         let file = address(&tree_path(what)?);
-        peer.send_body(&Method::PATCH, &file, json!({ "public": public }).to_string().into())?;
+        peer.send_body(&Method::PATCH, &file, &json!({ "public": public }))?;
         if public {
             let stat: FileStat = peer.typed(&Method::GET, &format!("{file}?format=stat&cid=true"))?;
             state += &format!(": /ipfs/{}", plain(&stat.info.cid));
