@@ -13,8 +13,8 @@ use futures_rustls::rustls::server::{ClientHello, ResolvesServerCert};
 use futures_rustls::rustls::sign::CertifiedKey;
 use futures_rustls::TlsAcceptor;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::runtime;
 use pinfold_cluster::accounts::authority::{is_private, IssuedCertificate, LOCAL_ZONES};
 use pinfold_cluster::Cluster;
@@ -108,7 +108,7 @@ impl ServedCertificate {
 
     /// A missing or damaged file only costs a new certificate.
     fn load(file: &Path) -> Option<ServedCertificate> {
-        let own = serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
+        let own = JsonFile::read(file).ok()?.intact()?;
         ServedCertificate::new(CertificateSet {
             own,
             shared: None,
@@ -187,8 +187,7 @@ impl BoardCertificate {
                 return Ok(known);
             };
             log::info!(target: "accounts", "this board has a new certificate");
-            let text = serde_json::to_vec_pretty(&new).map_err(|e| Error::internal(e.to_string()))?;
-            if let Err(error) = write_private(&file, &text) {
+            if let Err(error) = JsonLayout::Indented.write(&file, &new) {
                 log::warn!(target: "accounts", "the new certificate will last only until the next start: {error}");
             }
             Ok::<_, Error>(Some(new))

@@ -8,7 +8,7 @@
 //! | [`clock`], [`log`], [`meter`] | times; logging; counters for Prometheus |
 //! | [`types`] | what server, command line and peers exchange as JSON |
 //! | [`input`] | one parser for each kind of user input, shared by all interfaces |
-//! | [`durable`] | files and folders that survive a power failure |
+//! | [`durable`], [`json_file`] | files and folders that survive a power failure; small records in such files |
 //! | [`space`] | the free space of a file system |
 //! | [`lookup`] | whether a file is there, missing or out of reach |
 //! | [`tls`], [`web`], [`password`], [`random`] | certificates; third-party web servers; password hashes; random bytes |
@@ -35,6 +35,7 @@ pub mod endpoint;
 pub mod error;
 pub mod humanize;
 pub mod input;
+pub mod json_file;
 pub mod log;
 pub mod lookup;
 pub mod meter;

@@ -1,10 +1,9 @@
 //! How far the board is set up. It is written before a step that must be finished after a power cut.
 
 use crate::paths::CardPaths;
-use pinfold_base::durable::write_private;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::Result;
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use serde::{Deserialize, Serialize};
-use std::io::ErrorKind;
 
 const FILE: &str = "stage.json";
 
@@ -40,16 +39,14 @@ impl SetupStage {
     /// For steps that cannot be taken back: only a damaged file counts as `Ready`.
     pub fn try_load(places: &CardPaths) -> Result<SetupStage> {
         let file = places.state(FILE);
-        match std::fs::read(&file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(SetupStage::New { kept: false }),
-            Err(error) => Err(Error::from_io(format!("reading {}", file.display()), &error)),
-            Ok(text) => Ok(serde_json::from_slice(&text).unwrap_or(SetupStage::Ready)),
-        }
+        Ok(match JsonFile::read(&file)? {
+            JsonFile::Missing => SetupStage::New { kept: false },
+            saved => saved.intact().unwrap_or(SetupStage::Ready),
+        })
     }
 
     pub fn save(&self, places: &CardPaths) -> Result<()> {
-        let text = serde_json::to_vec(self).map_err(|error| Error::internal(error.to_string()))?;
-        write_private(&places.state(FILE), &text)
+        JsonLayout::Compact.write(&places.state(FILE), self)
     }
 
     pub fn has_kept_files(&self) -> bool {

@@ -5,6 +5,7 @@ use data_encoding::BASE64;
 use pinfold_base::durable;
 use pinfold_base::endpoint::Endpoint;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::lookup::hint;
 use pinfold_base::tls::ServerTrust;
 use serde::{Deserialize, Serialize};
@@ -42,11 +43,12 @@ impl SavedLogin {
 
     pub fn load() -> Result<Option<SavedLogin>> {
         let Some(path) = Self::path().ok().filter(|path| hint::is_file(path)) else { return Ok(None) };
-        let bytes = std::fs::read(&path)
-            .map_err(|error| Error::from_io(format!("reading {}", path.display()), &error))?;
-        serde_json::from_slice(&bytes)
-            .map(Some)
-            .map_err(|_| Error::invalid(format!("{} is damaged: run `pinfold login` again", path.display())))
+        match JsonFile::read(&path)? {
+            JsonFile::Damaged(_) => {
+                Err(Error::invalid(format!("{} is damaged: run `pinfold login` again", path.display())))
+            }
+            saved => Ok(saved.intact()),
+        }
     }
 
     /// The login, unless `--host` names another address.
@@ -59,7 +61,7 @@ impl SavedLogin {
     pub fn save(&self) -> Result<()> {
         let path = Self::path()?;
         durable::make_folder(durable::folder_of(&path))?;
-        durable::write_private(&path, format!("{:#}\n", serde_json::json!(self)).as_bytes())
+        JsonLayout::Text.write(&path, self)
     }
 
     pub fn endpoint(&self) -> Result<Endpoint> {

@@ -10,8 +10,8 @@
 
 use libp2p::PeerId;
 use pinfold_base::advice::here;
-use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_raft::founding::{
@@ -73,23 +73,9 @@ struct Inner {
 /// Reads the record of a data folder.
 pub fn read_record(data: &Path) -> Result<Option<FoundingRecord>> {
     let path = data.join(FILE);
-    let doing = || format!("reading {}", path.display());
-    let meta = match path.metadata() {
-        Ok(meta) => meta,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Error::from_io(doing(), &error)),
-    };
-    let damaged = |why: String| {
-        Error::corrupt(here(format!(
-            "{} is damaged ({why}): run `pinfold state cleanup` and join the others again",
-            path.display()
-        )))
-    };
-    if meta.len() > MAX_FILE {
-        return Err(damaged(format!("{} bytes", meta.len())));
-    }
-    let text = std::fs::read(&path).context(doing())?;
-    let record: FoundingRecord = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
+    let remedy = here("run `pinfold state cleanup` and join the others again");
+    let saved = JsonFile::<FoundingRecord>::read_at_most(&path, MAX_FILE)?;
+    let Some(record) = saved.or_refuse(&path, &remedy)? else { return Ok(None) };
     if record.format > founding::FORMAT {
         return Err(Error::version(format!(
             "{} was written by a newer pinfold (format {}): start that version or a newer one",
@@ -109,9 +95,7 @@ pub fn renew_record(data: &Path, raft_id: RaftId) -> Result<()> {
 
 /// Writes the record of a data folder, durably.
 fn write_record(data: &Path, record: &FoundingRecord) -> Result<()> {
-    let mut text = serde_json::to_vec_pretty(record).map_err(|e| Error::internal(e.to_string()))?;
-    text.push(b'\n');
-    write_private(&data.join(FILE), &text)
+    JsonLayout::Text.write(&data.join(FILE), record)
 }
 
 impl BootstrapResponder {

@@ -11,8 +11,8 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::lookup;
-use pinfold_base::{durable, runtime};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
+use pinfold_base::runtime;
 use pinfold_peer::monitor::PING;
 use pinfold_peer::placement::repin::MoveProgress;
 use serde::{Deserialize, Serialize};
@@ -94,9 +94,9 @@ impl Removals {
         }
         let peers =
             self.running.lock().iter().map(|(peer, removal)| (peer.to_string(), removal.drained)).collect();
-        let json = serde_json::to_vec(&SavedRemovals { format: FORMAT, peers }).unwrap_or_default();
+        let saved = SavedRemovals { format: FORMAT, peers };
         let path = file.clone();
-        if let Err(error) = runtime::unblock(move || durable::write_private(&path, &json)).await {
+        if let Err(error) = runtime::unblock(move || JsonLayout::Compact.write(&path, &saved)).await {
             log::warn!(target: "cluster", "cannot record which peers are being removed: {error}");
         }
     }
@@ -104,12 +104,12 @@ impl Removals {
     async fn load(&self) -> Result<Vec<(PeerId, DrainOrigin)>> {
         let path = self.file.lock().await;
         let file = path.clone();
-        let read = runtime::unblock(move || lookup::read_if_present(&file)).await;
+        let read = runtime::unblock(move || JsonFile::<SavedRemovals>::read(&file)).await;
         self.is_unread.store(read.is_err(), Relaxed);
-        let Some(json) = read? else { return Ok(Vec::new()) };
-        let Some(saved) =
-            serde_json::from_slice::<SavedRemovals>(&json).ok().filter(|saved| saved.format == FORMAT)
-        else {
+        if let Ok(JsonFile::Missing) = read {
+            return Ok(Vec::new());
+        }
+        let Some(saved) = read?.intact().filter(|saved| saved.format == FORMAT) else {
             log::warn!(target: "cluster", "{} cannot be read: repeat any unfinished `peers rm`", path.display());
             return Ok(Vec::new());
         };

@@ -2,7 +2,7 @@
 
 use crate::{Problem, ProblemKind};
 use pinfold_base::clock::Timestamp;
-use pinfold_base::durable::write_private;
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_peer::monitor::{SentAlert, SentAlerts};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -83,8 +83,7 @@ pub(super) struct AlertLedger {
 impl AlertLedger {
     /// Loads the ledger. An unreadable file can cause a duplicate notice, but never a missing one.
     pub(super) fn open(file: PathBuf) -> AlertLedger {
-        let saved: LedgerFile =
-            std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let saved: LedgerFile = JsonFile::read(&file).ok().and_then(JsonFile::intact).unwrap_or_default();
         let away = u64::try_from(Timestamp::now().secs - saved.written).unwrap_or(0);
         let mut ledger = AlertLedger { file: Some(file), ..AlertLedger::default() };
         for (name, mark) in saved.told {
@@ -191,8 +190,7 @@ impl AlertLedger {
         self.told.insert(change.name().to_owned(), entry);
         let Some(file) = &self.file else { return };
         let saved = LedgerFile { written: Timestamp::now().secs, told: self.sent_alerts(now) };
-        let text = serde_json::to_vec(&saved).unwrap_or_default();
-        if let Err(error) = write_private(file, &text) {
+        if let Err(error) = JsonLayout::Compact.write(file, &saved) {
             log::warn!(target: "notices", "this alert may be repeated after a restart: {error}");
         }
     }

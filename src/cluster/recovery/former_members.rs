@@ -3,7 +3,7 @@
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::Result;
-use pinfold_base::lookup;
+use pinfold_base::json_file::JsonFile;
 use pinfold_base::types::json;
 use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
@@ -37,8 +37,7 @@ impl FormerMembers {
 
     /// A damaged file counts as none: it only serves to find boards again.
     pub(super) fn read(file: &Path) -> Result<FormerMembers> {
-        let text = lookup::read_if_present(file)?;
-        Ok(text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default())
+        Ok(JsonFile::read(file)?.intact().unwrap_or_default())
     }
 
     /// For a running peer. A file that cannot be read may say that they must wait, and joining is not undone.

@@ -26,6 +26,7 @@ use super::mounts;
 use pinfold_base::durable;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::lookup;
 use serde::{Deserialize, Serialize};
 use std::fs::{DirEntry, Metadata};
@@ -81,23 +82,17 @@ impl StoreLocation {
     }
 
     fn read_note(&self) -> Result<Option<StoreMarker>> {
-        let Some(text) = read(&self.note())? else { return Ok(None) };
-        let note = serde_json::from_str(&text).map_err(|e| {
-            Error::corrupt(format!(
-                "{} is damaged ({e}): make sure that the disk with the blocks is mounted, then remove that file",
-                self.note().display()
-            ))
-        })?;
-        Ok(Some(note))
+        JsonFile::read_at_most(&self.note(), MAX_BYTES)?.or_refuse(
+            &self.note(),
+            "make sure that the disk with the blocks is mounted, then remove that file",
+        )
     }
 
     fn update_note(&self, old: Option<&StoreMarker>, new: &StoreMarker) -> Result<()> {
         if old == Some(new) {
             return Ok(());
         }
-        let text = serde_json::to_string_pretty(new)
-            .map_err(|e| Error::internal(format!("the note of the block store: {e}")))?;
-        write_private(&self.note(), (text + "\n").as_bytes())
+        JsonLayout::Text.write(&self.note(), new)
     }
 
     fn read_mark(&self) -> Result<Option<String>> {

@@ -5,8 +5,8 @@
 //! missing.
 
 use parking_lot::{Mutex, RwLock};
-use pinfold_base::durable::write_private;
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_state::roster::Fingerprint;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -76,8 +76,7 @@ impl Vault {
         let mut saved = self.saved.lock();
         let entries: Vec<Entry> = self.entries.read().values().cloned().collect();
         if entries != *saved {
-            let text = serde_json::to_vec_pretty(&entries).map_err(|e| Error::internal(e.to_string()))?;
-            write_private(&self.path, &text)?;
+            JsonLayout::Indented.write(&self.path, &entries)?;
             *saved = entries;
         }
         Ok(())
@@ -86,11 +85,8 @@ impl Vault {
 
 /// A damaged file is set aside, so that the board can still start and serve its content.
 fn read(path: &Path) -> Result<Vec<Entry>> {
-    let text = match std::fs::read(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        text => text.context(format!("reading {}", path.display()))?,
-    };
-    serde_json::from_slice(&text).or_else(|_| {
+    let saved = JsonFile::read(path)?;
+    if let JsonFile::Damaged(_) = saved {
         let aside = path.with_extension("damaged");
         std::fs::rename(path, &aside).context(format!("moving the damaged {} aside", path.display()))?;
         log::warn!(
@@ -98,6 +94,6 @@ fn read(path: &Path) -> Result<Vec<Entry>> {
             path.display(),
             aside.display()
         );
-        Ok(Vec::new())
-    })
+    }
+    Ok(saved.intact().unwrap_or_default())
 }

@@ -5,8 +5,8 @@
 //! cluster.
 
 use super::{FreshOptions, JoinOptions};
-use pinfold_base::durable::write_private;
-use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_config::{PeerFolder, SwarmKey};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -37,14 +37,9 @@ impl PendingJoin {
 
     /// Reads the join to resume, if there is one.
     pub(super) fn read(folder: &PeerFolder) -> Result<Option<(JoinOptions, FreshOptions)>> {
-        let (path, doing) = (path(folder), || format!("reading {}", path(folder).display()));
-        let text = match std::fs::read(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            text => text.context(doing())?,
-        };
-        let joining: PendingJoin = serde_json::from_slice(&text).map_err(|error| {
-            Error::corrupt(format!("{} is damaged ({error}): remove it, and join again", path.display()))
-        })?;
+        let path = path(folder);
+        let saved = JsonFile::<PendingJoin>::read(&path)?.or_refuse(&path, "remove it, and join again")?;
+        let Some(joining) = saved else { return Ok(None) };
         let swarm_key = joining.swarm_key.and_then(|text| SwarmKey::parse(text.as_bytes()));
         let join =
             JoinOptions { token: joining.token, once: false, force: joining.force, closed: joining.closed };
@@ -53,8 +48,7 @@ impl PendingJoin {
     }
 
     pub(super) fn write(&self, folder: &PeerFolder) -> Result<()> {
-        let text = serde_json::to_vec_pretty(self).map_err(|e| Error::internal(e.to_string()))?;
-        write_private(&path(folder), &text)
+        JsonLayout::Indented.write(&path(folder), self)
     }
 
     /// Removes the file, after the join has succeeded or failed permanently.

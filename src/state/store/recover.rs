@@ -20,6 +20,7 @@ use super::swap::{self, beside, rename};
 use super::{files, LogStore};
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::lookup;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -64,16 +65,8 @@ fn finished(data: &Path) -> PathBuf {
 
 fn read_note(data: &Path) -> Result<Option<RecoveryNote>> {
     let path = data.join(NOTE);
-    let doing = || format!("reading {}", path.display());
-    match path.metadata() {
-        Ok(meta) if meta.len() <= MAX_NOTE => {}
-        Ok(_) => return Err(Error::corrupt(format!("{} is damaged: it is too long", path.display()))),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Error::from_io(doing(), &error)),
-    }
-    let text = std::fs::read(&path).context(doing())?;
-    let note: RecoveryNote = serde_json::from_slice(&text)
-        .map_err(|e| Error::corrupt(format!("{} is damaged ({e}): move it away", path.display())))?;
+    let saved = JsonFile::<RecoveryNote>::read_at_most(&path, MAX_NOTE)?;
+    let Some(note) = saved.or_refuse(&path, "move it away")? else { return Ok(None) };
     // `backup` is joined to the parent folder, so it must be a plain file name.
     if note.format > FORMAT || note.backup.is_empty() || note.backup.contains('/') || note.backup == ".." {
         return Err(Error::corrupt(format!(
@@ -206,11 +199,7 @@ impl StagedData {
         let backup = self.backup.file_name().map(|name| name.to_string_lossy().into_owned());
         let backup = backup.ok_or_else(|| Error::invalid(format!("{} has no name", self.data.display())))?;
         let note = RecoveryNote { format: FORMAT, from, into, backup };
-        let mut text = serde_json::to_vec_pretty(&note).map_err(|e| Error::internal(e.to_string()))?;
-        text.push(b'\n');
-        pinfold_base::durable::write_private_with(&self.staging.join(NOTE), |file| {
-            file.write_all(&text).map_err(Error::from)
-        })?;
+        JsonLayout::Text.write(&self.staging.join(NOTE), &note)?;
         swap::same_owner(&self.data, &self.staging)?;
         durable::sync_folder(&self.staging)?;
         durable::sync_folder(durable::folder_of(&self.data))?;

@@ -1,8 +1,8 @@
 //! How much content this board has had on each day, and when it will be full at that rate.
 
 use pinfold_base::clock::Timestamp;
+use pinfold_base::json_file::JsonFile;
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::path::Path;
 
 pub(super) const FILE: &str = "space-history.json";
@@ -28,9 +28,8 @@ pub(super) struct SpaceHistory {
 impl SpaceHistory {
     /// A file that cannot be read costs only the graph.
     pub(super) fn load(folder: &Path) -> SpaceHistory {
-        let file = std::fs::File::open(folder.join(FILE))
-            .map(|file| std::io::BufReader::new(file.take(MAX_FILE_BYTES)));
-        let changes = file.ok().and_then(|file| serde_json::from_reader(file).ok()).unwrap_or_default();
+        let saved = JsonFile::read_at_most(&folder.join(FILE), MAX_FILE_BYTES);
+        let changes = saved.ok().and_then(JsonFile::intact).unwrap_or_default();
         SpaceHistory { changes, ..SpaceHistory::default() }
     }
 

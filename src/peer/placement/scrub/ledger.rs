@@ -1,9 +1,8 @@
 //! What a board remembers of its scrubs, and the arithmetic of their pace. No clock is read here.
 
 use pinfold_base::clock::Timestamp;
-use pinfold_base::durable::write_private;
-use pinfold_base::error::{Error, Result};
-use pinfold_base::lookup;
+use pinfold_base::error::Result;
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_ipfs::embedded::Pace;
 use pinfold_tracker::DamageCounts;
 use serde::{Deserialize, Serialize};
@@ -80,9 +79,9 @@ impl ScrubLedger {
 
     /// A damaged file only costs the position and the history.
     pub(super) fn read(file: &Path) -> Result<ScrubLedger> {
-        let Some(text) = lookup::read_if_present(file)? else { return Ok(ScrubLedger::new(String::new())) };
-        Ok(match serde_json::from_slice::<ScrubLedger>(&text) {
-            Ok(ledger) if ledger.version == FORMAT => ledger,
+        Ok(match JsonFile::<ScrubLedger>::read(file)? {
+            JsonFile::Missing => ScrubLedger::new(String::new()),
+            JsonFile::Intact(ledger) if ledger.version == FORMAT => ledger,
             _ => {
                 log::warn!("{} is damaged or from a newer version: the scrub starts over", file.display());
                 ScrubLedger::new(String::new())
@@ -105,8 +104,7 @@ impl ScrubLedger {
     }
 
     pub(super) fn save(&self, file: &Path) -> Result<()> {
-        let text = serde_json::to_vec(self).map_err(|error| Error::internal(error.to_string()))?;
-        write_private(file, &text)
+        JsonLayout::Compact.write(file, self)
     }
 
     pub(super) fn count(&mut self, tally: DamageCounts) {

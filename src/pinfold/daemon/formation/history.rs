@@ -2,7 +2,8 @@
 
 use libp2p::Multiaddr;
 use pinfold_base::durable::{sync_folder, write_private};
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Result};
+use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::lookup;
 use pinfold_cluster::founding;
 use pinfold_config::PeerFolder;
@@ -39,8 +40,7 @@ impl MergeHistory {
     }
 
     fn try_read(folder: &PeerFolder) -> Result<MergeHistory> {
-        let json = lookup::read_if_present(&folder.path().join(FILE))?.unwrap_or_default();
-        let saved = serde_json::from_slice::<MergeHistory>(&json).ok();
+        let saved = JsonFile::<MergeHistory>::read(&folder.path().join(FILE))?.intact();
         Ok(saved.filter(|saved| saved.format == FORMAT).unwrap_or_default())
     }
 
@@ -80,8 +80,7 @@ impl MergeHistory {
     }
 
     fn write(&self, folder: &PeerFolder) -> Result<()> {
-        let json = serde_json::to_vec(self).map_err(|error| Error::internal(error.to_string()))?;
-        write_private(&folder.path().join(FILE), &json)
+        JsonLayout::Compact.write(&folder.path().join(FILE), self)
     }
 }
 
