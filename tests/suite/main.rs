@@ -69,9 +69,6 @@ mod listeners {
     mod targets;
     mod uploads_like_kubo;
     mod users;
-    mod web_page;
-    mod web_uploads;
-    mod web_versions;
 }
 
 mod faults {
@@ -101,12 +98,10 @@ mod files {
     mod downloads;
     mod drive;
     mod drive_clients;
-    mod file_manager;
     mod listing;
     mod losses;
     mod merge;
     mod mfs;
-    mod page;
     mod private;
     mod resume;
     mod retention;
@@ -139,7 +134,6 @@ mod members {
     mod own_cluster;
     mod recover;
     mod repair;
-    mod repair_page;
     mod two_clusters;
     mod witness;
     mod zones;
@@ -147,28 +141,14 @@ mod members {
 
 mod pins {
     mod acknowledgements;
-    mod backup;
-    mod backup_folder;
-    mod backup_rotation;
-    mod backup_search;
-    mod backup_status;
     mod bulk_import;
     mod events;
     mod fresh_writes;
     mod import;
     mod names;
-    mod page;
-    mod page_restore;
     mod partial_archives;
     mod pin_life;
-    mod restore;
-    mod restore_accounts;
-    mod restore_damage;
-    mod restore_merge;
-    mod restore_race;
-    mod restore_releases;
     mod resumed_uploads;
-    mod scheduled_backups;
     mod search;
     mod three_states;
     mod uploads;
@@ -184,7 +164,6 @@ mod public {
     mod internet;
     mod moving_in;
     mod names;
-    mod page;
     mod privacy;
     mod providers;
 }
@@ -203,4 +182,31 @@ mod machine {
     mod upgrade;
     mod upgrade_with_files;
     mod wear;
+}
+
+mod backups {
+    mod backup;
+    mod backup_folder;
+    mod backup_rotation;
+    mod backup_search;
+    mod backup_status;
+    mod restore;
+    mod restore_accounts;
+    mod restore_damage;
+    mod restore_merge;
+    mod restore_race;
+    mod restore_releases;
+    pub(crate) mod scheduled_backups;
+}
+
+mod page {
+    mod file_manager;
+    mod files;
+    mod pins;
+    mod public;
+    mod repair;
+    pub(crate) mod restore;
+    mod uploads;
+    mod versions;
+    mod web_page;
 }

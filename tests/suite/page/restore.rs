@@ -1,6 +1,6 @@
 //! Restores that an admin starts over the network.
 
-use super::scheduled_backups::{cluster_with, SET_UP};
+use crate::backups::scheduled_backups::{cluster_with, SET_UP};
 use crate::support::browser::Browser;
 use crate::support::cluster::{Peer, PATIENCE};
 use crate::support::logins::{Login, PASSWORD};
@@ -152,7 +152,7 @@ fn shows(browser: &Browser, words: &str, picture: &str) {
 }
 
 /// Requires a login first, because a browser on the board itself would otherwise not be asked to sign in.
-pub(super) fn sign_in(browser: &Browser, peer: &mut Peer, place: &str) {
+pub(crate) fn sign_in(browser: &Browser, peer: &mut Peer, place: &str) {
     peer.stop();
     peer.edit(|config| config["api"]["restapi"]["require_login"] = true.into());
     peer.start(&["daemon"]);

@@ -12,11 +12,11 @@ use std::fs;
 use std::path::Path;
 
 const DAY: i64 = 86_400;
-pub(super) const SET_UP: &[&str] = &["backup-schedule", "--same-disk", "--wait"];
-pub(super) const NOW: &[&str] = &["backup-schedule", "--now", "--wait"];
+pub(crate) const SET_UP: &[&str] = &["backup-schedule", "--same-disk", "--wait"];
+pub(crate) const NOW: &[&str] = &["backup-schedule", "--now", "--wait"];
 
 /// A cluster whose last board has the backup disk.
-pub(super) fn cluster_with(boards: usize, disk: &Path) -> Cluster {
+pub(crate) fn cluster_with(boards: usize, disk: &Path) -> Cluster {
     Cluster::with(boards, |board, config| {
         open_to_users(config);
         config["notifications"] = json!({ "delay": "1s" });
@@ -26,11 +26,11 @@ pub(super) fn cluster_with(boards: usize, disk: &Path) -> Cluster {
     })
 }
 
-pub(super) fn status(peer: &Peer) -> Value {
+pub(crate) fn status(peer: &Peer) -> Value {
     peer.json("GET", "/backups/schedule")
 }
 
-pub(super) fn alerts(peer: &Peer) -> Webhook {
+pub(crate) fn alerts(peer: &Peer) -> Webhook {
     let webhook = Webhook::start();
     Login::default().json(peer, "PUT /alerts", &json!({ "webhook": webhook.url }).to_string());
     webhook

@@ -1,8 +1,8 @@
 //! What the commands, the page and the alerts say about each kept backup.
 
 use super::backup_rotation::list;
-use super::page_restore::sign_in;
 use super::scheduled_backups::{alerts, cluster_with, status, NOW, SET_UP};
+use crate::page::restore::sign_in;
 use crate::support::browser::Browser;
 use crate::support::cluster::{cid_of, ok, Cluster, Peer};
 use crate::support::damage::{archives_of, only_archive, overwrite};
