@@ -1,5 +1,6 @@
 # packages: curl
 # doors: REST API, uploads, proxy, gateway, pinning API
+# shellcheck shell=sh
 ask() { curl -sS --fail-with-body --max-time 60 "$@"; }
 
 cid=$(ask -F file=@hello.txt "$API/add" | sed 's/.*"cid":"\([^"]*\)".*/\1/')
