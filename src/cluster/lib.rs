@@ -98,7 +98,6 @@ use accounts::secrets::SecretService;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
-use pinfold_ipfs::Ipfs;
 use pinfold_peer::local::LocalPeer;
 use pinfold_peer::pins::PinService;
 use std::sync::Arc;

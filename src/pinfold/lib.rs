@@ -3,10 +3,10 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`cli`] | commands, flags, help, output, the HTTP client |
+//! | [`cli`] | commands, flags, help, output |
 //! | [`daemon`] | wiring, startup and shutdown, signals, systemd, offline commands |
 //! | [`doctor`], [`check`] | what a peer needs; whether its data is what was written |
-//! | [`compat`] | support for the boards, data and backups of older releases |
+//! | [`compat`] | support for the boards and data of older releases |
 //!
 //! # Invariants
 //! - Commands reach a running peer only through its HTTP API.

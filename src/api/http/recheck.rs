@@ -3,7 +3,6 @@
 use super::guarded_body::{guarded, BodyGuard};
 use super::Response;
 use futures::future::{BoxFuture, FutureExt as _};
-use http_body_util::BodyExt as _;
 use pinfold_base::error::Result;
 use pinfold_files::Files;
 use pinfold_state::tree::Viewer;

@@ -1,4 +1,4 @@
-//! Backs up and restores the replicated state. The CLI stores the backup (`pinfold/cli/backup`). See decision
+//! Backs up and restores the replicated state. The crate `backup` stores it. See decision
 //! 37.
 //!
 //! | file | contents |

@@ -10,7 +10,7 @@
 
 use libp2p::PeerId;
 use pinfold_base::advice::here;
-use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_net::rpc::{Method, Rpc};

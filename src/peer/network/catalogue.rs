@@ -3,7 +3,7 @@
 use super::PublicNetwork;
 use cid::Cid;
 use parking_lot::Mutex;
-use pinfold_state::tree::{EntryId, Lookup as _};
+use pinfold_state::tree::EntryId;
 use std::collections::BTreeMap;
 
 /// The marked files and folders.

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 pub struct Timers<'a>(pub &'a LocalPeer);
 
 impl Timers<'_> {
-    /// Call it before the targets get these dates. In a cluster with older boards, the dates alone count.
+    /// Must run before the expiry dates are stored. A cluster with older boards has no timers, only the dates.
     #[boxed]
     pub async fn start(&self, expiries: Vec<(TimerTarget, i64)>, left: Duration) -> Result<()> {
         if self.0.cluster_version() < version::TIMERS {

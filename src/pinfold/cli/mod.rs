@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Each command is declared once in [`commands`] and listed in [`table`]. [`normalise`] parses the arguments,
-//! [`args`] converts them into the command's struct, [`ctl`] or [`local`] runs it, and [`failure`] reports
-//! errors. The executable's behaviour depends on the name that it is invoked by ([`program_name`]).
+//! [`args`] converts them into the command's struct, [`ctl`] or [`local`] runs it, and `client` reports
+//! errors. The executable's behaviour depends on the name that it is invoked by.
 //!
 //! What this module must never do: talk to a peer other than through its HTTP API; keep a listing in
 //! memory; print anything but results on standard output (API errors are results in JSON, and for

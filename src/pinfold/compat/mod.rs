@@ -1,4 +1,4 @@
-//! Code that exists only for older pinfold releases: their boards, their data and their backups.
+//! Code that exists only for older pinfold releases: their boards and their data.
 //!
 //! | module | serves |
 //! |---|---|

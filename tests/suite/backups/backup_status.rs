@@ -148,8 +148,7 @@ fn a_pin_whose_only_holder_returns_with_an_empty_store_is_lost_and_not_dead() {
     let (folder, holder) = (cluster.local("backup", &[]), cluster.peers[2].id());
     cluster.peers[0].wait_voters(3);
     let form = b"--x\r\nContent-Disposition: form-data; name=file; filename=a\r\n\r\nthesis\r\n--x--\r\n";
-    let add =
-        format!("http://127.0.0.1:{}/add?replication=1&user-allocations={holder}", cluster.peers[2].rest());
+    let add = format!("http://{}/add?replication=1&user-allocations={holder}", cluster.peers[2].rest());
     let added = ureq::post(add).content_type("multipart/form-data; boundary=x").send(form);
     let added: serde_json::Value = added.unwrap().body_mut().read_json().unwrap();
     let cid = added["cid"].as_str().unwrap();
