@@ -20,12 +20,12 @@ use std::path::Path;
 #[serde(rename_all = "snake_case")]
 pub enum BackupState {
     Complete,
-    /// It was saved without some content that the cluster may have had.
+    /// The backup was saved without some content that the cluster may have had.
     Incomplete,
     WithoutContent,
-    /// It has lost something since it was saved, or cannot be read.
+    /// The backup has lost something since it was saved, or cannot be read.
     Damaged,
-    /// It has no manifest, or its content is not in the index.
+    /// The backup has no manifest, or its content is not in the index.
     Unknown,
 }
 
@@ -37,8 +37,8 @@ pub struct BackupCondition {
     pub state: BackupState,
     /// What is damaged.
     reason: Option<String>,
-    /// The blocks that it needs are not all known. What a missing block links to may be needed again, when an
-    /// archive is put back or a board returns.
+    /// The blocks that the backup needs are not all known. What a missing block links to may be needed again,
+    /// when an archive is put back or a board returns.
     pub blocks_pruning: bool,
 }
 

@@ -30,7 +30,7 @@ pub struct DamageReport {
 #[derive(Serialize)]
 pub struct AffectedFile {
     path: String,
-    /// Whether it is in Removed. `path` is then where it was.
+    /// Whether the file is in Removed. `path` is then its former path.
     removed: bool,
 }
 

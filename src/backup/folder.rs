@@ -42,7 +42,7 @@ pub struct LatestBackup {
 /// Each backup is named by its list.
 pub struct RotationReport {
     pub dropped: Vec<PathBuf>,
-    /// Those that stay beyond the number to keep.
+    /// The backups that stay beyond the number to keep.
     pub spared: Vec<PathBuf>,
     pub others: Vec<PathBuf>,
     /// Empty for a run without content.
@@ -143,7 +143,8 @@ impl<'a> FolderBackup<'a> {
         self.dir.join(format!("{UNFINISHED}{cluster}.ndjson"))
     }
 
-    /// Numbers an unfinished backup whose cluster has been replaced or emptied: it may be all that is left.
+    /// Numbers an unfinished backup whose cluster has been replaced or emptied: the backup may be all that is
+    /// left of that cluster.
     fn keep_abandoned(&self) -> Result<()> {
         for name in archives::names_in(self.dir)? {
             let path = self.dir.join(&name);
@@ -204,8 +205,8 @@ impl<'a> FolderBackup<'a> {
         self.conditions.borrow().iter().try_for_each(|condition| condition.record(self.dir))
     }
 
-    /// Frees what neither the snapshot nor the backups that are to be kept need. Returns whether there was
-    /// any.
+    /// Frees what neither the snapshot nor the backups that are to be kept need. Returns whether anything was
+    /// freed.
     fn make_room(&self) -> Result<bool> {
         let before = self.dropped.borrow().len();
         remove_strays(self.dir)?;

@@ -22,13 +22,13 @@ pub struct ListedContent {
     pub cid: Cid,
     pub mode: PinMode,
     name: String,
-    /// Whether it has a plain pin, and when that expires.
+    /// Whether the CID has a plain pin, and that pin's expiry.
     pub is_plain: bool,
     expire_at: Option<Timestamp>,
     /// The pin's creation time, in Unix seconds.
     pub made: i64,
     pub has_requests: bool,
-    /// Whether it is an older version of a name.
+    /// Whether the pin is an older version of a name.
     pub is_version: bool,
     /// The line number, starting at 1.
     pub number: u64,
@@ -37,7 +37,7 @@ pub struct ListedContent {
 }
 
 impl ListedContent {
-    /// Its CID and its name.
+    /// The pin's CID and name.
     pub fn label(&self) -> String {
         format!("{} {}", self.cid, plain(&self.name)).trim_end().to_owned()
     }

@@ -93,13 +93,13 @@ pub struct Manifest {
     /// Pins whose content the cluster never had in full.
     #[serde(default, skip_serializing_if = "CidSet::is_empty")]
     pub never_fetched: CidSet,
-    /// The blocks that were missing when it was saved; any other missing block has been lost since. Absent
-    /// if there were too many, and in releases before 0.23.
+    /// The blocks that were missing when the backup was saved; any other missing block has been lost since.
+    /// Absent if there were too many, and in releases before 0.23.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gaps: Option<CidSet>,
-    /// It was written as a stream, in which nothing but its own files comes before the archives.
+    /// The backup was written as a stream, in which only its own files precede the archives.
     pub streamed: bool,
-    /// Its content is in the archives that the folder's backups share.
+    /// The backup's content is in the archives that the folder's backups share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<SharedContent>,
 }
@@ -154,17 +154,17 @@ impl Manifest {
         self.content = ContentCoverage::Saved;
     }
 
-    /// Whether it was saved with all content that the cluster has ever had.
+    /// Whether the backup was saved with all content that the cluster has ever had.
     pub fn is_complete(&self) -> bool {
         self.content == ContentCoverage::Saved && self.unavailable == 0
     }
 
-    /// How many pins lacked blocks when it was saved.
+    /// How many pins lacked blocks when the backup was saved.
     pub fn incomplete(&self) -> u64 {
         self.unavailable.saturating_add(self.never_fetched.count())
     }
 
-    /// Whether its content belongs in the folder's index. The pieces of an unpacked stream do not.
+    /// Whether the backup's content belongs in the folder's index. The pieces of an unpacked stream do not.
     pub fn has_indexed_content(&self) -> bool {
         self.shared.is_some() || self.content == ContentCoverage::Saved && !self.streamed
     }

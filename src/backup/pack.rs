@@ -60,7 +60,7 @@ impl IndexEntry {
 pub struct PackedPin {
     pub cid: Cid,
     pub mode: PinMode,
-    /// Its archive without the header.
+    /// The pin's archive without the header.
     pub blocks: Bytes,
 }
 
@@ -74,7 +74,7 @@ impl PackedPin {
 #[derive(Default)]
 pub struct Pack {
     pub pins: Vec<PackedPin>,
-    /// Its index could not be read.
+    /// The pack's index could not be read.
     pub is_rescued: bool,
 }
 
@@ -153,7 +153,7 @@ impl Pack {
         while let Some(block) = salvage.next(&mut bytes)? {
             blocks.insert(block.cid, block.data);
         }
-        // The blocks that each pin is read from: its root, or else those files of it that nothing else
+        // The blocks that each pin is read from: its root, or else any of its files that nothing else
         // accounts for.
         let mut roots: BTreeMap<Cid, Vec<Cid>> = BTreeMap::new();
         let mut reached = HashSet::new();
@@ -183,7 +183,7 @@ impl Pack {
         self.pins.len() >= MAX_PINS || self.pins.iter().map(|pin| pin.blocks.len()).sum::<usize>() >= FULL
     }
 
-    /// Its file name, which follows from its pins, and its bytes.
+    /// The pack's file name, which is derived from its pins, and the encoded pack.
     pub fn encode(&self) -> Result<(String, Vec<u8>)> {
         let indexed = |pin: &PackedPin| IndexEntry {
             cid: StoredCid(pin.cid),

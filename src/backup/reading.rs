@@ -41,7 +41,7 @@ pub struct SavedBackup {
     pub secrets: Option<SavedSecrets>,
     /// A message for each unusable file.
     pub problems: Vec<String>,
-    /// Where its list is, if its folder has no archives at all.
+    /// The path of the backup's list, if its folder has no archives at all.
     pub lone_list: Option<PathBuf>,
 }
 
@@ -326,7 +326,6 @@ impl SavedBackup {
     }
 }
 
-/// A file of a backup.
 struct BackupFile<'a> {
     name: String,
     content: Box<dyn BackupBlocks + 'a>,

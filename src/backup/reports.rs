@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub struct BackupReport<Content> {
     pub list: String,
     pub saved: bool,
-    /// Why it was not saved.
+    /// Why the snapshot was not saved.
     pub reason: Option<String>,
     pub pins: u64,
     pub secrets: Option<String>,

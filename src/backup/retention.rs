@@ -18,7 +18,7 @@ pub enum Keep {
 /// Whose a backup is, as one cluster sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupOwner {
-    /// This cluster or one of its ancestors has made it.
+    /// This cluster or one of its ancestors has made the backup.
     Own,
     TakenOver,
     /// Another cluster's, or without a readable manifest.
@@ -32,12 +32,12 @@ pub struct KeptBackup {
     pub cluster: Option<String>,
     pub taken: Option<Timestamp>,
     pub owner: BackupOwner,
-    /// How many pins were unavailable when it was saved; `None` if it has no content at all.
+    /// How many pins were unavailable when the backup was saved; `None` if it has no content at all.
     pub lacking: Option<u64>,
-    /// Whether its maker could see the private folders too.
+    /// Whether the backup's creator could see the private folders too.
     pub has_everybody: bool,
     pub has_secrets: bool,
-    /// Whether it has lost something since it was saved, or cannot be read.
+    /// Whether the backup has lost something since it was saved, or cannot be read.
     pub is_damaged: bool,
 }
 
@@ -60,9 +60,9 @@ pub fn most_complete<'b>(backups: impl Iterator<Item = &'b KeptBackup>) -> Optio
         .map(|(_, number)| number)
 }
 
-/// The backups that stay however old they are: by each measure the best intact one, and any better one that is
-/// damaged, since its disk may recover. Those that were taken over count until the cluster has content of its
-/// own there.
+/// The backups that stay however old they are: by each measure the best intact one, and any better one that
+/// is damaged, since its disk may recover. Backups that were taken over count until the cluster has its own
+/// backup with content in the folder.
 fn last_good(backups: &[KeptBackup]) -> Vec<u64> {
     let has_own = most_complete(backups.iter().filter(|backup| backup.owner == BackupOwner::Own)).is_some();
     let measures: [fn(&KeptBackup) -> Rank; 4] = [

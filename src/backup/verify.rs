@@ -61,9 +61,9 @@ struct BackupVerifier<'a> {
     conditions: Option<Vec<BackupCondition>>,
     progress: Progress,
     findings: DamageReport,
-    /// The names of files with damage, whether or not a block is lost by it.
+    /// The names of damaged files, whether or not a block was lost.
     damaged: BTreeSet<String>,
-    /// Why they could not be marked.
+    /// Why the damaged archives could not be marked.
     unmarked: Option<Error>,
     bytes: u64,
 }

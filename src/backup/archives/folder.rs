@@ -102,11 +102,12 @@ impl FolderContent<'_> {
         Ok(copied)
     }
 
-    /// What the newest backup with content records, which may be that of a lost cluster.
+    /// The never fetched pins of the newest backup that is complete or records any. That backup may be of a
+    /// lost cluster.
     fn never_fetched_before(&self) -> Result<CidSet> {
         let lists = Vec::from_iter(BackupRotation::of(self.folder)?.all());
         let mut manifests = lists.iter().rev().filter_map(|list| Manifest::of_list(list));
-        // A run with a board switched off could prove nothing.
+        // Skip runs that could not tell which pins were never fetched, because a board was off.
         let telling = manifests.find(|manifest| manifest.is_complete() || !manifest.never_fetched.is_empty());
         Ok(telling.map(|manifest| manifest.never_fetched).unwrap_or_default())
     }
@@ -174,7 +175,7 @@ impl FolderContent<'_> {
     /// Whether damage or an interruption since the newest backup may have left blocks that no stored root
     /// leads to.
     fn may_have_orphans(&self) -> Result<bool> {
-        // An audit of its own, because that backup may be about to go.
+        // Use a separate audit, because the newest backup may be about to be dropped.
         let is_damaged = |number| FolderAudit::default().condition(&self.store, number).is_damaged();
         Ok(self.store.has_resumed
             || self.store.damaged().next().is_some()

@@ -9,8 +9,8 @@ use std::io;
 use std::os::unix::fs::{fchown, lchown, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// Gives a new file or folder to the owner of the folder that it is in. That fails harmlessly on FAT. Only
-/// root tries it, because a sandbox logs the attempts of others.
+/// Gives a new file or folder to the owner of its parent folder. The chown fails harmlessly on FAT. Only root
+/// tries, because a sandbox logs other users' attempts.
 fn hand_over(path: &Path, chown: impl FnOnce(Option<u32>, Option<u32>) -> io::Result<()>) {
     if let Some(folder) = folder_of(path).metadata().ok().filter(|_| rustix::process::geteuid().is_root()) {
         let _ = chown(Some(folder.uid()), Some(folder.gid()));

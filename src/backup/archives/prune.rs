@@ -1,6 +1,6 @@
 //! Frees the blocks that no backup of a folder needs, and replaces damaged archives.
 //!
-//! An archive is deleted only once the blocks that are still needed of it are durable and intact in another.
+//! An archive is deleted only once its needed blocks are durable and intact in another archive.
 
 use super::store::{ArchiveId, ArchiveStore, BlockId, MAX_ARCHIVE};
 use crate::space::free_space;
@@ -28,8 +28,7 @@ struct Rewrite {
     urgency: u64,
 }
 
-/// Returns false if it finds a needed block that is damaged. The store deals with that when it is next
-/// opened.
+/// Returns false if a needed block is damaged. The store handles the damage the next time it is opened.
 pub fn prune(store: &mut ArchiveStore, is_needed: &dyn Fn(BlockId) -> bool) -> Result<bool> {
     store.commit()?;
     let plan = plan(store, is_needed)?;

@@ -132,8 +132,8 @@ fn copy_one(
 
 fn write_small(mut pack: Pack, target: &mut TarTarget) -> Outcome {
     if pack.pins.len() < MIN_PACKED {
-        // Direct pins always go into a pack. Only its index can record that just the root was saved, which
-        // matters if the pin later becomes recursive.
+        // Direct pins always go into a pack. Only a pack's index can record that just the root was saved,
+        // which matters if the pin later becomes recursive.
         let (single, direct): (Vec<_>, _) =
             pack.pins.into_iter().partition(|pin| pin.mode == PinMode::Recursive);
         for pin in single {

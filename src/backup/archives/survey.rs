@@ -51,7 +51,7 @@ pub fn next_batch(
 }
 
 /// The entries inside added folders, by the [`key`] of the folder's pin. Where a folder's block is lost, only
-/// they lead to its files.
+/// these entries lead to its files.
 #[derive(Default)]
 pub struct BundledEntries(HashMap<u64, Vec<u8>>);
 
@@ -102,7 +102,7 @@ pub struct Survey {
     pub walk: DagWalk,
     /// The blocks of all that has been examined.
     pub needed: BlockSet,
-    /// Their size.
+    /// The total size of the `needed` blocks.
     pub bytes: u64,
     pub findings: DamageReport,
 }
@@ -172,8 +172,8 @@ impl Survey {
         Ok(incomplete)
     }
 
-    /// The missing blocks of examined pins, except those at or below the `known` ones; `None` if there are too
-    /// many. It does not enter what is whole.
+    /// The missing blocks of examined pins, except those at or below the `known` ones; `None` if there are
+    /// too many. Skips complete subtrees.
     pub fn gaps(&self, index: &BlockIndex, pins: &IncompletePins, known: &CidSet) -> Result<Option<CidSet>> {
         let (mut gaps, mut seen, mut fits) = (CidSet::default(), BlockSet::default(), true);
         let mut enter = |cid: &[u8]| -> Result<_> {

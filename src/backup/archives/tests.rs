@@ -31,9 +31,9 @@ struct Fixture {
     blocks: HashMap<Cid, Block>,
     /// Blocks that the cluster cannot give.
     lost: BTreeSet<Cid>,
-    /// Pins that it has never had in full.
+    /// Pins that the cluster has never had in full.
     dead: HashSet<Cid>,
-    /// How many blocks it has sent in the last backup, and after how many it breaks off.
+    /// How many blocks the cluster has sent in the last backup, and after how many it breaks off.
     sent: Cell<usize>,
     limit: usize,
     is_older_board: bool,

@@ -21,7 +21,7 @@ const HAS_USERS: &str =
 /// What a restore may do about accounts.
 #[derive(Clone, Copy)]
 pub struct AccountPolicy {
-    /// The flags and the cluster's users allow it.
+    /// The flags and the cluster's users allow accounts to be restored.
     pub is_granted: bool,
     /// The command has the folder's socket, without which no secret is sent.
     is_on_board: bool,
@@ -65,7 +65,7 @@ impl AccountPolicy {
         self.is_granted && self.is_on_board
     }
 
-    /// Returns what it would restore, and reports what it would not.
+    /// Returns what would be restored, and reports what would not.
     pub fn preview(
         self,
         client: &Client,

@@ -24,13 +24,13 @@ pub struct RestoreScope {
     dropped: HashMap<u64, i64>,
     /// Pins that do not come back at all.
     unwanted: HashSet<u64>,
-    /// For pins of folders, the only files of theirs that are wanted.
+    /// The wanted files of each folder pin that is only partly restored.
     parts: HashMap<u64, Vec<Cid>>,
     /// How many plain pins have expired.
     pub expired: u64,
     /// Whether any name has older versions.
     pub has_versions: bool,
-    /// The owner of each private folder, and when that was created.
+    /// The owner and creation time of each private folder.
     pub homes: Vec<(String, i64)>,
 }
 
@@ -131,7 +131,7 @@ impl RestoreScope {
         !self.unwanted.contains(&key(cid))
     }
 
-    /// The only files that are wanted of a pin, unless all of it is.
+    /// The wanted files of a pin; `None` if the whole pin is wanted.
     pub fn parts(&self, cid: &Cid) -> Option<&[Cid]> {
         self.parts.get(&key(cid)).map(Vec::as_slice)
     }
@@ -140,7 +140,7 @@ impl RestoreScope {
         pins(&list.file).filter(|pin| pin.as_ref().map_or(true, |pin| self.wants(&pin.cid)))
     }
 
-    /// The pin that stands in for entries, if a pin is restored for nothing but those.
+    /// The interim pin, if `pin` is restored only to keep the content of entries.
     pub fn interim(&self, pin: &ListedContent) -> Option<InterimPin> {
         let dropped = self.dropped.get(&key(&pin.cid)).copied();
         let has_own_claim = pin.is_plain && dropped.is_none() || pin.has_requests && self.only.is_none();

@@ -33,7 +33,7 @@ pub struct RestoreRules {
 struct QueuedPin {
     cid: Cid,
     line: Vec<u8>,
-    /// All of its archive, or the start of a large one.
+    /// The pin's whole archive, or the start of a large archive.
     content: Option<Vec<u8>>,
 }
 
@@ -105,7 +105,7 @@ impl<'a> PinSender<'a> {
         self.send(&mut io::empty())
     }
 
-    /// Names a pin whose archive lacks blocks, if it does.
+    /// Reports that a pin's archive lacks blocks, unless `blocks` is 0.
     pub fn tell_missing(&self, pin: &Cid, blocks: usize) -> io::Result<()> {
         match blocks {
             0 => Ok(()),

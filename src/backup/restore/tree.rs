@@ -43,7 +43,7 @@ pub fn merge(
     post(client, "/restore/tree", [line(&request)].into_iter().chain(entries)).map(Some)
 }
 
-/// Releases the pins that were sent for entries, and which these have not taken over.
+/// Releases the interim pins that no entry has taken over.
 pub fn finish(client: &Client, saved: &SavedBackup, scope: &RestoreScope) -> Outcome<FinishReport> {
     let interim = scope.pins(&saved.list).filter_map(|pin| pin.map(|pin| scope.interim(&pin)).transpose());
     post(client, &format!("/restore/finish?versions={}", scope.has_versions), interim.map(|pin| line(&pin?)))

@@ -1,5 +1,5 @@
 //! The archives that the last run left in a folder. A run copies the blocks of a vanished archive again, and
-//! without this record nobody would learn that the disk loses files. It only causes warnings.
+//! without this record nobody would learn that the disk loses files. The record only causes warnings.
 //!
 //! The first line has the size of the index, so that a run of a release before 0.23 outdates the record.
 

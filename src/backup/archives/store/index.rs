@@ -37,7 +37,7 @@ struct PageLocation {
     length: u32,
     first_block: BlockId,
     is_in_overlay: bool,
-    /// Its archive exists, and has not been indexed again since.
+    /// The page's archive exists, and has not been re-indexed since the page was written.
     is_current: bool,
 }
 
@@ -58,7 +58,7 @@ struct PageTable {
 }
 
 impl PageTable {
-    /// Returns the number of the page's first block; `None` if it does not continue its archive.
+    /// Returns the number of the page's first block; `None` if the page does not continue its archive.
     fn add(&mut self, page: &Page, offset: u64, is_in_overlay: bool) -> Option<BlockId> {
         let position = self.pages.len() as u32;
         if page.number == 0 {
@@ -171,7 +171,8 @@ impl BlockIndex {
         self.table.next_block
     }
 
-    /// The pages of one archive must follow each other. Its first one replaces all that was known about it.
+    /// The pages of one archive must be consecutive. An archive's first page replaces all its earlier index
+    /// entries.
     pub(super) fn append(&mut self, page: &Page) -> Result<()> {
         let offset =
             self.write(&page.bytes).context(format!("indexing the archives for {}", self.path.display()))?;
@@ -217,7 +218,7 @@ impl BlockIndex {
                 self.path.display()
             ))
         })?);
-        // The page of a wide folder must stay while those of its files pass through.
+        // A wide folder's page must stay cached while the pages of its files pass through.
         let mut bytes = 0;
         let fitting = cache.iter().take(CACHED_PAGES).take_while(|(_, page)| {
             bytes += page.weight();

@@ -75,8 +75,8 @@ pub struct ArchiveStore {
     reading: RefCell<Option<(ArchiveId, Option<File>)>>,
 }
 
-/// The stored blocks that a block links to. Links that cannot be followed are refused when it is pinned, with
-/// the reason.
+/// The stored blocks that a block links to. Links that cannot be followed are refused when the block is
+/// pinned, with the reason.
 pub fn links(block: &Block) -> Vec<Cid> {
     car::stored_links(links_of(&block.cid, &block.data).unwrap_or_default())
 }
@@ -109,8 +109,8 @@ fn is_older_archive(name: &str) -> bool {
 }
 
 /// Adopts the archives that an interrupted run and earlier releases have written. Those releases delete an
-/// archive with the last list that names its pin, so it has to be renamed before another pin may depend on
-/// it.
+/// archive with the last list that names its pin, so the archive has to be renamed before another pin may
+/// depend on it.
 fn adopt(content: &Path) -> Result<()> {
     let mut last = archives_in(content, "")?.pop();
     each_name(content, |name| {
@@ -194,7 +194,7 @@ impl ArchiveStore {
         let (mut unknown, mut bytes) = (Vec::new(), 0);
         for id in archives {
             let size = store.path(id).metadata().ok().map(|file| file.len());
-            // A damaged one may have been replaced by a good copy.
+            // A damaged archive may have been replaced by a good copy.
             let is_known = store
                 .index
                 .archives()

@@ -142,7 +142,7 @@ impl Page {
         })
     }
 
-    /// Bytes that it takes in memory.
+    /// The page's size in memory, in bytes.
     pub fn weight(&self) -> usize {
         self.bytes.len() + size_of_val(&self.entries[..]) + size_of_val(&self.links[..])
     }

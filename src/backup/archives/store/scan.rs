@@ -100,8 +100,8 @@ impl ArchiveStore {
         Ok(scan.next()?.is_none() && !scan.is_damaged())
     }
 
-    /// Checks archives until it has read `wanted` bytes, beginning where the last scrub ended. Returns how
-    /// many it read.
+    /// Checks archives until it has read `wanted` bytes, beginning where the last scrub ended. Returns the
+    /// number of bytes read.
     pub fn scrub(&mut self, wanted: u64, counter: &Counter) -> Result<u64> {
         let path = self.folder.join(INDEX).join(SCRUB_POSITION);
         let saved = fs::read_to_string(&path).unwrap_or_default();

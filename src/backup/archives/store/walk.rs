@@ -62,8 +62,8 @@ impl DagWalk {
         self.visited = self.whole.clone();
     }
 
-    /// Calls `visit` for the next block, which counts as missing if that returns false. Returns false at the
-    /// end.
+    /// Calls `visit` for the next block, which counts as missing if `visit` returns false. Returns false at
+    /// the end.
     pub fn step(&mut self, index: &BlockIndex, visit: impl FnOnce(BlockId) -> Result<bool>) -> Result<bool> {
         loop {
             let Some(frame) = self.stack.last_mut() else {

@@ -95,7 +95,7 @@ fn a_second_copy_goes_only_if_the_first_is_intact() {
 /// What the search knows of a backup without asking the code under test.
 struct ModelBackup {
     cluster: usize,
-    /// The blocks that the folder had of it when it was saved with content.
+    /// The backup's blocks that the folder had when the backup was saved with content.
     blocks: BTreeSet<Cid>,
     is_complete: bool,
 }
