@@ -1,4 +1,4 @@
-//! A command that a peer has started as its job (`backup/jobs`).
+//! A command that a peer has started as its job (`pinfold_backup::jobs`).
 //!
 //! It reports its progress as lines on standard error, and ends when its standard input is closed, which also
 //! happens when the peer is killed.

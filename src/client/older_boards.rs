@@ -22,7 +22,7 @@ pub const ROLES: Release = (0, 13);
 pub const MERGE: Release = (0, 14);
 
 /// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
-/// never are.
+/// never count as older.
 pub fn older(client: &Client, than: Release) -> Option<String> {
     let (there, _) = client.ask::<VersionInfo>(&Method::GET, "/version").ok()?;
     major_minor(&there.version).is_some_and(|there| there < than).then_some(there.version)

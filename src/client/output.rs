@@ -27,7 +27,7 @@ impl Encoding {
         }
     }
 
-    /// Prints the JSON form of a result, if that is the one that was asked for.
+    /// Prints the JSON form of a result, if JSON was requested.
     pub fn print_json(self, result: &Value) -> Result<(), Failure> {
         if self == Encoding::Json {
             std::io::stdout().write_all(pretty(result).as_bytes())?;

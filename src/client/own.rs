@@ -2,8 +2,8 @@
 //!
 //! Anyone who can read service.json may control the daemon through the socket next to it. Without that
 //! socket, the client connects to the configured address. It sends the plain password from the file or, if
-//! that is hashed, an expiring token signed with it. The certificate is not verified: it is our own file on
-//! our own machine, and may be the very thing that is broken.
+//! the password is hashed, an expiring token signed with the hash. The certificate is not verified: it is our
+//! own file on our own machine, and may be the very thing that is broken.
 
 use crate::failure::{Failure, Outcome};
 use crate::output::Encoding;
@@ -32,9 +32,9 @@ pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3_600);
 pub struct FolderApi {
     /// The socket in the folder. Unlike the port, it cannot belong to another program.
     pub socket: Option<Endpoint>,
-    /// Where it listens; at least one.
+    /// The API's listen addresses; at least one.
     pub endpoints: Vec<Endpoint>,
-    /// A value of the `Authorization` header that it accepts; the socket asks for none.
+    /// A value of the `Authorization` header that the API accepts; the socket asks for none.
     pub authorization: Option<String>,
 }
 

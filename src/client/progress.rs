@@ -44,7 +44,7 @@ struct Shared {
     drawn: Mutex<bool>,
 }
 
-/// A running progress display. Dropping it clears it.
+/// A running progress display. It is cleared on drop.
 pub struct Progress {
     shared: Option<Arc<Shared>>,
     thread: Option<std::thread::JoinHandle<()>>,

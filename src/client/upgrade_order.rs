@@ -27,7 +27,7 @@ pub enum UpgradeClearance {
     NothingToUpgrade,
     /// No daemon answers for this folder.
     NotRunning,
-    /// The others can do without it.
+    /// The cluster can spare the peer now.
     Now,
 }
 
