@@ -55,8 +55,8 @@ pub fn state(places: &CardPaths, devices: &[Device]) -> BackupDiskState {
     }
 }
 
-/// A chosen disk that is plugged in, and its partition. No other takes the place of a released one until that
-/// is unplugged.
+/// A chosen disk that is plugged in, and its partition. No other disk replaces a released disk that is still
+/// plugged in.
 fn chosen<'a>(places: &CardPaths, devices: &'a [Device]) -> Option<(&'a Device, &'a Device)> {
     let uuids = paths::note(&places.state(CHOSEN))?;
     let is_chosen = |part: &&Device| uuids.lines().any(|uuid| part.uuid.as_deref() == Some(uuid));

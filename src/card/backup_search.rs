@@ -36,7 +36,7 @@ const CONTENT: &str = "content";
 
 #[derive(Debug, Default)]
 pub struct DiskFindings {
-    /// With the partition of each, newest first.
+    /// Each backup with its partition, newest first.
     pub backups: Vec<(Device, FoundBackup)>,
     /// Includes backups that are not described, such as tar files.
     pub count: usize,
@@ -52,7 +52,7 @@ pub struct FolderFindings {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FoundBackup {
-    /// The path of its list, from the top of the file system.
+    /// The path of the backup's list, from the top of the file system.
     pub list: String,
     pub has_content: bool,
     pub facts: BackupFacts,
@@ -66,7 +66,7 @@ pub struct BackupFacts {
     pins: Option<u64>,
     users: usize,
     pub has_admin: bool,
-    /// Its manifest says that all content was saved.
+    /// The backup's manifest says that all content was saved.
     whole: bool,
     /// Bytes of the content of all backups in its folder.
     pub size: u64,

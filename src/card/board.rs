@@ -98,8 +98,8 @@ impl Board {
         *self.job.lock() = Some(Job { text: text.into(), state: JobState::Running });
     }
 
-    /// Updates the progress text before a step that stops the peer, and pauses so that its page gets any
-    /// pending response.
+    /// Updates the progress text before a step that stops the peer, and pauses so that the peer's page gets
+    /// any pending response.
     pub fn announce_downtime(&self, text: &str) {
         self.set_progress(text);
         std::thread::sleep(RESPONSE_GRACE);

@@ -1,4 +1,4 @@
-//! The block devices, as `lsblk` describes them. It asks udev, so listing them wakes no disk.
+//! The block devices, as `lsblk` describes them. `lsblk` asks udev, so listing them wakes no disk.
 
 use crate::programs;
 use pinfold_base::error::{Error, Result};
@@ -54,13 +54,13 @@ impl Device {
         self.tran.as_deref() == Some("usb")
     }
 
-    /// Whether a card, this one or another, has formatted it for content.
+    /// Whether this card or another has formatted the device for content.
     pub fn is_for_content(&self) -> bool {
         self.parts().iter().any(|part| part.label.as_deref() == Some(CONTENT_LABEL))
     }
 
-    /// Whether it is a disk that the board does not use. Another card's disk for content is mounted without
-    /// being used.
+    /// Whether the device is a disk that the board does not use. Another card's disk for content is mounted
+    /// without being used.
     pub fn is_spare(&self, is_content_on_disk: bool) -> bool {
         self.kind == "disk"
             && self.size >= MIN_SIZE
@@ -80,7 +80,7 @@ pub fn list() -> Result<Vec<Device>> {
         .map_err(|error| Error::corrupt(format!("cannot read the list of disks: {error}")))
 }
 
-/// Like [`list`], but waits for udev first: until it has examined a new disk, the disk looks empty.
+/// Like [`list`], but waits for udev first: until udev has examined a new disk, the disk looks empty.
 pub fn list_settled() -> Result<Vec<Device>> {
     programs::run(Command::new("udevadm").arg("settle"))
         .map_err(|_| Error::timeout("a disk does not answer: unplug it, and plug it in again"))?;

@@ -102,7 +102,7 @@ impl NearbyBoards {
     }
 }
 
-/// The label under which a card of this name is found. The default one belongs to its cluster.
+/// The label under which a card of this name is found. The default label is reserved for the cluster.
 pub fn own_label(name: &str) -> String {
     if name == DEFAULT_LABEL {
         lan::alias(name)

@@ -70,7 +70,8 @@ pub fn read_note(path: &Path) -> Result<Option<String>> {
     Ok(text.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()))
 }
 
-/// Like [`read_note`], where a failed read may count as no text because nothing is overwritten for it.
+/// Like [`read_note`], but a failed read gives `None`. Only for callers that overwrite nothing based on the
+/// result.
 pub fn note(path: &Path) -> Option<String> {
     read_note(path).ok().flatten()
 }

@@ -81,7 +81,7 @@ fn reset(places: &CardPaths) -> Result<()> {
     let before = SetupStage::load(places);
     before.clone().after_reset(!erase.is_empty()).save(places)?;
     let removed = programs::run(Command::new(places.script("with-boot")).args(["rm", "-rf", "--"]).args(all));
-    // Undo the reset if the file cannot be removed, or it would be repeated at every boot.
+    // Undo the reset if the file cannot be removed, or the reset would be repeated at every boot.
     removed.map(drop).or_else(|error| before.save(places).and(Err(error)))
 }
 

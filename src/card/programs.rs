@@ -12,7 +12,8 @@ pub fn run(command: &mut Command) -> Result<String> {
     feed(command, b"")
 }
 
-/// Like [`run`], with `input` on standard input. Unlike arguments, that is not visible to other users.
+/// Like [`run`], with `input` on standard input. Unlike arguments, standard input is not visible to other
+/// users.
 pub fn feed(command: &mut Command, input: &[u8]) -> Result<String> {
     let mut printed = String::new();
     follow(command, input, |line| printed.extend([line, "\n"]))?;

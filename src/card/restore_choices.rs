@@ -63,7 +63,7 @@ pub fn has_cluster() -> Error {
     Error::conflict("this board belongs to a cluster: finish setting it up, and restore on its page")
 }
 
-/// The backup whose restore has begun. It fails unless the board may take a restore.
+/// The backup whose restore has begun. Fails unless the board may take a restore.
 pub fn begun(places: &CardPaths) -> Result<Option<String>> {
     setup::must_be_new(places)?;
     match SetupStage::load(places) {

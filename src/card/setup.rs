@@ -35,7 +35,7 @@ pub fn resume(board: &Arc<Board>) -> Result<()> {
         (SetupStage::Joining { token, .. }, _) | (SetupStage::New { kept: false }, Some(token)) => {
             board.begin(JOINING, move |board| join(board, token, UNATTENDED_ATTEMPTS))
         }
-        // After a reset, a token in pinfold.txt is a leftover that would undo it.
+        // After a reset, a token in pinfold.txt is a leftover that would undo the reset.
         (SetupStage::New { .. }, _) => Ok(()),
         // The owner has to repeat the restore: the disk may be gone, and the new admin's password is not
         // stored.

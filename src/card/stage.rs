@@ -20,12 +20,12 @@ pub enum SetupStage {
         kept: bool,
     },
     /// A part of a backup may be on the board, without the accounts that guard it. Only the restore of the
-    /// backup with this id may keep that; with `None`, it is being deleted.
+    /// backup with this id may keep that data; with `None`, the data is being deleted.
     Restoring {
         backup: Option<String>,
     },
     Ready,
-    /// About to erase everything; it leaves its cluster first.
+    /// The board is leaving its cluster, and will then erase everything.
     Leaving,
     Erasing,
 }

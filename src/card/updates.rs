@@ -1,5 +1,5 @@
 //! Updates. The script `update` installs them into the system that is not running; the board then restarts
-//! when it is its turn.
+//! when its turn comes.
 
 use crate::board::Board;
 use crate::paths::{self, CardPaths};
@@ -79,8 +79,8 @@ pub fn restart(board: &Board) -> Result<Option<String>> {
         board.set_progress(&format!("Waiting for this board's turn to restart; {why}"));
         std::thread::sleep(POLL_INTERVAL);
     }
-    // Stop the peer now: the next board's turn begins in a few seconds, and by then it must see that this one
-    // is gone.
+    // Stop the peer now: the next board's turn begins in a few seconds, and by then that board must see that
+    // this one is gone.
     peer::stop(places)?;
     board.reboot()
 }

@@ -43,7 +43,7 @@ pub struct SetupState {
     restoring: bool,
     /// A restore has finished without bringing everything back.
     partly_restored: bool,
-    /// There is no data partition, so it cannot be set up.
+    /// There is no data partition, so the board cannot be set up.
     unusable: bool,
     pub job: Option<Job>,
     problems: Vec<String>,
@@ -89,7 +89,7 @@ impl SetupState {
             answers.then(|| peer::get::<CertificateFingerprints>(places, "/certificate").ok()).flatten();
         let fingerprint =
             certificates.map(|all| all.cluster.filter(|_| cluster_url.is_some()).unwrap_or(all.board));
-        // Unless it is the cluster's, a shared name is not in this board's certificate.
+        // A shared name is in this board's certificate only if it is the cluster's name.
         let host = if is_shared { format!("{label}.local") } else { host.into() };
         let page = answers
             .then(|| format!("{}/", cluster_url.unwrap_or_else(|| format!("https://{host}:{PAGE_PORT}"))));
