@@ -214,7 +214,7 @@ impl PublicNode {
         Ok(done)
     }
 
-    /// Adds the roots that are new. One that cannot be read counts as private, and so do those after it.
+    /// Adds the new roots. An unreadable root counts as private, and so do all later roots.
     fn compare(
         &self,
         state: &mut ReviewState,
@@ -288,7 +288,7 @@ impl PublicNode {
     }
 }
 
-/// Separates damage to the graph from the failures after which it can go on.
+/// Separates damage to the graph from the failures after which the graph is still usable.
 fn unless_damaged<T>(result: Result<T>) -> Result<Result<T>> {
     match result {
         Err(error) if error.kind() == Kind::Corrupt => Err(error),

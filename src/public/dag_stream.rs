@@ -124,7 +124,7 @@ impl DagFeeder {
             return Ok(is_taken);
         }
         // The walk pauses while too much is unwritten. Writes are ordered, so an empty put waits for the
-        // walk's.
+        // walk's writes.
         self.store.put(Vec::new(), Durability::Written).await?;
         self.offer(block)?
             .ok_or_else(|| Error::invalid(format!("its CAR has {}, which was not asked for", block.cid)))

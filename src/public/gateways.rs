@@ -25,7 +25,7 @@ pub(super) struct Gateway {
 }
 
 struct State {
-    /// Whether its last answer was the right block.
+    /// Whether the gateway's last answer was the right block.
     delivers: bool,
     /// Until the gateway delivers, it is probed with one block at a time, with backoff.
     next_probe: Instant,
@@ -45,7 +45,8 @@ impl Gateway {
         }
     }
 
-    /// Whether to ask it now. One that does not deliver is tried only while nobody else does.
+    /// Whether to ask the gateway now. A gateway that does not deliver is probed only while the search is
+    /// stalled.
     pub fn take_turn(&self, is_stalled: bool) -> bool {
         let mut state = self.state.lock();
         let probes = !state.delivers && is_stalled && Instant::now() >= state.next_probe;
@@ -56,7 +57,8 @@ impl Gateway {
         state.delivers || probes
     }
 
-    /// Whether its CAR is waiting for this board, which asks for the next block only once it can store it.
+    /// Whether the gateway's CAR stream is waiting for this board, which requests a block only when ready to
+    /// store it.
     pub fn is_ahead(&self) -> bool {
         self.stream.get().is_some_and(|stream| stream.is_ahead())
     }

@@ -16,7 +16,7 @@ const GATEWAY_PROBE: &str = "/ipfs/bafkqaaa?format=raw";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Probe {
-    /// The key of `ipfs_connector.embedded` that lists it.
+    /// The key of `ipfs_connector.embedded` that lists the address.
     pub key: String,
     pub address: String,
     /// Why the probe failed.

@@ -37,7 +37,7 @@ struct State {
     counted: Traffic,
     #[serde(skip)]
     is_dirty: bool,
-    /// Reading the file has failed, so `today` lacks the traffic in it.
+    /// Reading the file has failed, so `today` lacks the saved traffic.
     #[serde(skip)]
     is_unread: bool,
 }

@@ -63,7 +63,7 @@ impl Change {
 struct RegionRecords {
     /// Sorted.
     keys: Vec<Position>,
-    /// When the oldest of their records was sent.
+    /// When the region's oldest record was sent.
     sent_at: i64,
 }
 
@@ -236,7 +236,7 @@ impl Journal {
         expired
     }
 
-    /// Forgets all records if the board has an address that they lack, and returns whether it has.
+    /// Forgets all records if the board has a new address. Returns whether there was a new address.
     pub(super) fn move_to(&self, addresses: &[Multiaddr]) -> bool {
         let addresses = Vec::from_iter(addresses.iter().map(Multiaddr::to_string));
         let mut state = self.state.lock();

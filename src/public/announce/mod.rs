@@ -147,7 +147,8 @@ pub(super) async fn sweep(node: Arc<PublicNode>) {
     let mut sender = Sender::new(&node, Priority::Background);
     // Otherwise all boards in the world would visit the same servers at the same time.
     let phase = (position_of(&node.host.peer_id().to_bytes()) % ROUND_SECS as u64) as i64;
-    // A renewal forgets the keys that the catalogue does not list, so it waits until that has been built.
+    // A renewal forgets the keys that the catalogue does not list, so it waits until the catalogue has been
+    // built.
     let is_due = |region| node.catalogue.is_built() && journal.is_due(region, phase, Timestamp::now().secs);
     node.save_journal().await;
     loop {
@@ -212,7 +213,7 @@ impl PublicNode {
             let dropped =
                 Vec::from_iter(before.iter().copied().filter(|key| announced.binary_search(key).is_err()));
             if !dropped.is_empty() {
-                // One of them may have been published again meanwhile, and not queued because it was still
+                // A dropped key may have been published again meanwhile, and not queued because it was still
                 // announced.
                 queue.lock().mark(region);
             }

@@ -40,7 +40,8 @@ pub(super) trait Network {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Liveness {
     Unknown,
-    /// It has answered during this batch. If it fails later, it is not replaced, and counts against its keys.
+    /// The server has answered during this batch. If it fails later, it is not replaced, and counts against
+    /// its keys.
     Alive,
     Dead,
 }
@@ -203,8 +204,8 @@ impl Survey {
         let live =
             Vec::from_iter(self.candidates(key).take(REPLICATION).map(|(server, _)| has_record(&server)));
         let received = live.iter().filter(|has_record| **has_record).count();
-        // A short outage of our own makes the closest servers look dead, and nobody would ask those that
-        // replaced them.
+        // A short outage of our own makes the closest servers look dead, and nobody would ask the more
+        // distant servers that got the record instead.
         let is_near = by_distance(&self.servers, key).take(REPLICATION).any(|(server, _)| has_record(server));
         is_near && received * 4 >= live.len() * 3
     }

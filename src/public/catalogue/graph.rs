@@ -68,7 +68,7 @@ impl<'a> Announcement<'a> {
 pub(crate) struct ContentKey {
     pub position: Position,
     pub multihash: Vec<u8>,
-    /// It must not be sent once this node is no longer served.
+    /// The key must not be sent once this node is no longer served.
     pub owner: u32,
 }
 
@@ -87,12 +87,12 @@ fn row_key(position: Position) -> u32 {
 pub(super) struct Link {
     pub cid: Cid,
     pub since: i64,
-    /// Whether the files below it are announced although the board announces only roots.
+    /// Whether the files below the block are announced although the board announces only roots.
     pub announces_files: bool,
 }
 
 impl Link {
-    /// Identifies its node. Only roots have a mode.
+    /// Identifies the block's node. Only roots have a mode.
     fn name(&self, mode: Option<PinMode>) -> Vec<u8> {
         let mut name = self.cid.to_bytes();
         name.extend([self.announces_files, mode.is_some(), mode == Some(PinMode::Recursive)].map(u8::from));
@@ -188,7 +188,8 @@ struct Nodes {
     /// These two are keyed by their owner.
     children: Table,
     announcements: Table,
-    /// The nodes with rows in either. Most files have none, and are withdrawn without a read.
+    /// The nodes with rows in `children` or `announcements`. Most files have none, and are withdrawn without
+    /// a read.
     branches: RoaringBitmap,
     kept: RefCounts,
     roots: RoaringBitmap,

@@ -115,7 +115,7 @@ impl fmt::Display for ReachVerdict {
 struct PortMapping {
     /// The router's external address; 0.0.0.0 if it has no public one.
     ip: Ipv4Addr,
-    /// `None` if it refused.
+    /// `None` if the router refused.
     port: Option<u16>,
     /// The lease in seconds, if the router says. It may be shorter than what was asked for.
     granted: Option<u32>,

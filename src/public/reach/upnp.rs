@@ -119,7 +119,7 @@ impl UpnpService {
             .collect())
     }
 
-    /// Whether it succeeded, and the text of one element of the answer.
+    /// Returns whether the action succeeded, and the text of the response's `wanted` element.
     fn call(&self, action: &str, arguments: &[(&str, String)], wanted: &str) -> Result<(bool, String)> {
         let arguments: String =
             arguments.iter().map(|(name, value)| format!("<New{name}>{value}</New{name}>")).collect();
