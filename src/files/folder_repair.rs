@@ -41,7 +41,7 @@ impl FolderRepair {
         Some((self.service.local.ipfs.embedded()?.loss_generation()?, self.service.placement.scrub_window()))
     }
 
-    /// Rebuilds the folders below one, and returns those of its entries that have this keeper.
+    /// Rebuilds the subfolders of `folder`, and returns the entries of `folder` that have this keeper.
     fn rebuild_below<'a>(
         &'a self,
         folder: EntryId,

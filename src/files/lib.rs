@@ -131,7 +131,7 @@ impl FileService {
         })
     }
 
-    /// Starts answering the other peers, and starts its workers.
+    /// Registers the RPC handlers and starts the service's workers.
     pub fn start(self: &Arc<Self>) -> Vec<Task<()>> {
         let calls = self.local.rpc.answers(self.clone());
         uploads::add::answers(&calls);
@@ -333,7 +333,7 @@ impl Files {
         Ok(refusals)
     }
 
-    /// Adds to a batch, and commits that if it is full.
+    /// Adds an item to the batch, and commits the batch if it is full.
     async fn push(&self, batch: &mut OpBatch, item: Vec<Op>) -> Result<()> {
         batch.push(item);
         if batch.is_full() {

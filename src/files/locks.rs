@@ -27,7 +27,7 @@ const SCHEME: &str = "opaquelocktoken:";
 pub struct Lock {
     pub token: String,
     pub path: String,
-    /// Whether it covers everything below the path.
+    /// Whether the lock covers everything below the path.
     pub deep: bool,
     pub shared: bool,
     /// The client's description of the lock owner, as XML.

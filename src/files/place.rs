@@ -31,7 +31,7 @@ pub enum OnConflict {
 pub struct WriteTarget {
     /// By id, so that an upload follows a folder that is moved meanwhile.
     pub folder: EntryId,
-    /// `None` keeps the name that it has.
+    /// `None` keeps the entry's current name.
     pub name: Option<Name>,
     pub taken: OnConflict,
     /// Put the contents of an uploaded folder into an existing one; `taken` then applies to each of them.
@@ -44,7 +44,7 @@ pub struct PlacedEntry {
     pub entry: Box<Entry>,
     /// Whether something had the name before.
     pub existed: bool,
-    /// Set if fewer boards could take its content than are to keep it.
+    /// Set if fewer boards could take the entry's content than should hold it.
     pub shortfall: Option<Shortfall>,
     /// Entries that got a numbered name in a merge.
     pub(crate) renamed: Vec<RenamedPath>,
@@ -58,7 +58,7 @@ pub struct PlacedEntry {
 
 pub(super) struct IncomingEntry {
     pub(super) entry: Box<Entry>,
-    /// Whether it is to be created, not moved.
+    /// Whether the entry is to be created, not moved.
     pub(super) is_new: bool,
     /// An upload of identical content reuses the existing entry.
     pub(super) is_upload: bool,

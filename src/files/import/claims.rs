@@ -59,7 +59,7 @@ impl TreeMerge {
             _ if !is_part => None,
             SavedContent::Whole => None,
             SavedContent::Intact | SavedContent::Damaged => (!self.has_copy(pin).await).then(|| pin.clone()),
-            // A pruned pin may have replaced it.
+            // A pruned pin may have replaced the saved pin.
             SavedContent::Absent => {
                 self.pin(Some(self.files.tree.bundle(&pin.cid)?.pin).filter(|now| now.0 != pin.cid))?
             }

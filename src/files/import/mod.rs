@@ -63,7 +63,7 @@ pub struct MergeRequest {
     #[serde(flatten)]
     rules: TreeRules,
     /// The report's reader, if not the caller. The report is then shorter, and only counts the entries that
-    /// they may not read.
+    /// the reader may not read.
     reader: Option<Viewer>,
 }
 
@@ -79,7 +79,7 @@ impl From<TreeRules> for MergeRequest {
 pub enum SavedContent {
     #[default]
     Absent,
-    /// Its pin is complete.
+    /// The entry's pin is complete.
     Whole,
     /// The entry is complete, but its pin is not.
     Intact,
@@ -100,12 +100,12 @@ pub struct SavedEntry {
 /// A folder of the backup whose records are being read.
 struct FolderLevel {
     saved_id: EntryId,
-    /// Its path in the current tree, or its former path if it is in Removed.
+    /// The folder's path in the current tree, or its former path if it is in Removed.
     path: String,
     is_removed: bool,
-    /// Whether it, or a folder above it, was an added entry in the backup.
+    /// Whether the folder or an ancestor was an added entry in the backup.
     is_added: bool,
-    /// Whether it is hidden from the report's reader.
+    /// Whether the folder is hidden from the report's reader.
     is_hidden: bool,
     place: MergeTarget,
     /// Files that need a numbered name. They are placed last, so that they cannot take a later record's name.
@@ -124,12 +124,12 @@ enum MergeTarget {
 struct Destination {
     id: EntryId,
     access: Option<FolderAccess>,
-    /// Whether this restore created it.
+    /// Whether this restore created the folder.
     is_new: bool,
-    /// Whether it is being rebuilt exactly as saved, and so keeps its CID and modification time.
+    /// Whether the folder is being rebuilt exactly as saved, and so keeps its CID and modification time.
     rebuilds: bool,
     form: FolderForm,
-    /// It is known not to be in an added entry.
+    /// The folder is known not to be in an added entry.
     is_ordinary: bool,
 }
 
@@ -449,7 +449,7 @@ impl TreeMerge {
             level.place = MergeTarget::At(Destination {
                 id: present.id,
                 access: folder.access.clone().or(above),
-                // An earlier restore may have been interrupted in it.
+                // An earlier restore may have been interrupted in this folder.
                 rebuilds: level.is_removed
                     || present.content.is_some() && present.content == saved.record.entry.content,
                 form: folder.form,

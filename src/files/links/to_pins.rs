@@ -106,7 +106,7 @@ impl Files {
                 ops.extend(self.claiming(&link, pin).await?);
             }
             match self.commit(ops).await {
-                // It has just been revoked.
+                // The link has just been revoked.
                 Err(error) if error.kind() == Kind::NotFound => {}
                 done => done?,
             }

@@ -14,7 +14,8 @@ impl Files {
         self.prepare().await?;
         let mut links = runtime::unblocked(self.tree.list(LINKED));
         while let Some((_, listed)) = links.try_next().await? {
-            // Read again, because an upload or a save may have changed its terms during earlier commits.
+            // Read again, because an upload or a save may have changed the link's terms during earlier
+            // commits.
             let terms = self.tree.node(listed.id)?.and_then(|link| link.entry.terms.link);
             if let Some(mut terms) = terms.filter(|terms| terms.author.token == Some(token)) {
                 terms.author.token = None;

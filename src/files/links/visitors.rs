@@ -39,7 +39,7 @@ pub struct DropBox {
     link: EntryId,
     folder: EntryId,
     pub name: String,
-    /// Bytes that it still accepts.
+    /// Bytes that the link still accepts.
     pub left: u64,
 }
 

@@ -654,7 +654,7 @@ fn allocated(
     Ok(())
 }
 
-/// How many of these fit one command.
+/// How many of the `ready` pins fit in one command.
 fn fitting(ready: &[ReadyPin]) -> usize {
     let mut bytes = 0;
     let mut count = 0;

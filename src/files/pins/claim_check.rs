@@ -2,8 +2,9 @@
 //! pin of their own. Content that no board has any more is then reported as lost, like the content of any
 //! other pin.
 //!
-//! Every scrub asks for a check, and so does the upgrade to the first cluster version that has it. It reads
-//! each entry once or twice, and the folder blocks of added folders that have changed, but no file.
+//! Every scrub asks for a check, and so does the upgrade to the first cluster version that supports the
+//! check. A check reads each entry once or twice, and the folder blocks of added folders that have changed,
+//! but no file.
 
 use crate::Files;
 use cid::Cid;
@@ -49,12 +50,12 @@ impl Files {
         self.commit(vec![Op::Note { note: LeaderNote::Check, from: Some(asked), to: None }]).await
     }
 
-    /// The pin that keeps an entry, if that exists and keeps more than its root block.
+    /// The pin that keeps an entry, if the pin exists and keeps more than its root block.
     pub(crate) fn kept_by(&self, node: &Node) -> Result<Option<Cid>> {
         Ok(self.keeper_of(node)?.filter(|pin| pin.mode == PinMode::Recursive).map(|pin| pin.cid))
     }
 
-    /// Repairs entries that rely on a folder's pin although it does not contain them.
+    /// Repairs entries that rely on a folder's pin although the pin does not contain them.
     async fn check_folder_pin(&self, pin: Cid) -> Result<()> {
         let mut last = Vec::new();
         // Repeat, because missing entries inside a subfolder show up only after that subfolder is repaired.

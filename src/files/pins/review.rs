@@ -19,32 +19,32 @@ struct PinRequirement {
     pin: Box<Pin>,
     /// The required number of copies, if it differs from the current one.
     factors: Option<ReplicationFactors>,
-    /// It is a folder's pin, and keeps files that want different numbers of copies, or that have left a
+    /// The pin is a folder's, and keeps files that want different numbers of copies, or that have left a
     /// restricted folder.
     is_mixed: bool,
-    /// It is the pin of a folder that has changed, and may keep files that are gone.
+    /// The pin belongs to a folder that has changed, and may keep files that are gone.
     is_outdated: bool,
 }
 
 /// A summary of the entries that use a pin.
 #[derive(Default)]
 struct PinUsage {
-    /// One of them needs all of the pin's content.
+    /// Some entry needs all of the pin's content.
     is_whole: bool,
     has_parts: bool,
-    /// A number of copies is set for one of them.
+    /// A number of copies is set for some entry.
     is_explicit: bool,
-    /// One of them has a recorded claim.
+    /// Some entry has a recorded claim.
     is_recorded: bool,
     wanted_copies: Vec<ReplicationFactors>,
-    /// The different permissions that they have.
+    /// The entries' distinct permissions.
     permissions: Vec<Option<FolderAccess>>,
-    /// One of them is in the tree, but not in a folder that has all of the content.
+    /// Some entry is in the tree, but not in a folder that has all of the content.
     has_strays: bool,
-    /// One of its files is in Removed.
+    /// One of the pin's files is in Removed.
     has_removed: bool,
-    /// The folders that have all of the pin's content, each with its number of copies unless that differs
-    /// within it.
+    /// The folders that have all of the pin's content, each with its number of copies unless the number
+    /// varies within the folder.
     whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
 }
 

@@ -205,7 +205,7 @@ impl Files {
             }
             let own = (!pin.only_requested).then(|| PinRequest::own(&pin));
             for request in own.into_iter().chain(pin.requests).filter(|request| !request.name.is_empty()) {
-                // The import merged all of its requests into one plain pin.
+                // The import merged all of the pin's requests into one plain pin.
                 let label = PinName { cid: pin.cid, request, handover: Op::TakeOver(StoredCid(pin.cid), 0) };
                 names.note(&label);
                 labels.push(label);
@@ -254,7 +254,7 @@ impl Files {
             self.convert(&mut batch, &mut names, PinName::of(cid, request), (folder, name.clone()), true)
                 .await?;
             match self.commit(batch.take()).await {
-                // The leader converted it first.
+                // The leader converted the pin first.
                 Err(error) if error.kind() == Kind::Conflict => self.service.local.catch_up().await?,
                 done => done?,
             }

@@ -36,7 +36,7 @@ enum Eviction {
     /// Like `DropCopy`, but the file first gets its own pin, because its folder's pin is still needed.
     DropPart,
     Delete,
-    /// The board does not have it, or something else needs it.
+    /// The board does not have the file, or something else needs it.
     Nothing,
 }
 

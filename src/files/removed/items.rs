@@ -27,7 +27,7 @@ pub struct RemovedItem {
     /// Has the item's own path, even if it was removed as part of a folder.
     pub origin: RemovalOrigin,
     pub node: Node,
-    /// When it is deleted for good.
+    /// When the item is deleted for good.
     pub until: Timestamp,
     pub is_unpinned: bool,
     pub remnant: Option<Box<Remnant>>,

@@ -36,7 +36,8 @@ fn home_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
         .map(move |n| if n == 0 { derived_id("home", user) } else { derived_id(&format!("home {n}"), user) })
 }
 
-/// Describes a path for the audit log. Paths in restricted folders are hidden, since every admin reads it.
+/// Describes a path for the audit log. Paths in restricted folders are hidden, since every admin reads the
+/// log.
 pub(crate) fn audited(path: &str, access: Option<&FolderAccess>) -> String {
     access.map_or_else(|| format!("{path:?}"), |_| "something in a restricted folder".to_owned())
 }

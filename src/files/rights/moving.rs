@@ -69,7 +69,7 @@ impl Files {
             self.principal
                 .check_unscoped("move something so that it would stay in Removed for a shorter time")?;
         }
-        // A new owner could delete it for good.
+        // A new owner could delete the entry for good.
         let is_taken =
             opens_wider(to.access, before) || owner(to.access).is_some_and(|new| owner(before) != Some(new));
         // No remnant is needed if the caller could delete the entry permanently anyway.

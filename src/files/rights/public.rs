@@ -71,7 +71,7 @@ impl Files {
         self.service.network.change_publicity(PublicChange::MarkEntry(what.node.id, public)).await
     }
 
-    /// Refuses if removing its own mark would leave it public.
+    /// Refuses if an entry would stay public without its own mark.
     fn check_private(&self, what: &NodePath) -> Result<()> {
         if let Some((folder, false)) = self.marked(what)? {
             return Err(Error::conflict(format!(

@@ -14,7 +14,8 @@ use pinfold_state::tree::{EntryId, Lookup as _, Node, NodePath, DERIVED_IDS, LIN
 /// Most top-level copies of restricted folders that a member can have, including those in Removed.
 const MAX_COPIES: usize = 16;
 
-/// The ids of those copies. They are derived, so the copies can be found without listing the top folder.
+/// The ids of a member's top-level copies of restricted folders. They are derived, so the copies can be found
+/// without listing the top folder.
 fn copy_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
     (0..MAX_COPIES).map(move |n| derived_id(&format!("copy {n}"), user))
 }
@@ -37,7 +38,7 @@ impl QuotaBudget {
     }
 }
 
-/// Top-level folders that share a quota. It is set on the first one.
+/// Top-level folders that share a quota. The quota is set on the first folder.
 struct QuotaPool(Vec<Node>);
 
 impl QuotaPool {

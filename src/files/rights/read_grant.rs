@@ -11,17 +11,17 @@ use std::collections::BTreeSet;
 /// Most folders that are followed after they were moved out of a running download.
 const MAX_FOLLOWED: usize = 1_000;
 
-/// What a running download depends on. Entries are tracked by id, so renaming or replacing them does not
-/// abort it.
+/// What a running download depends on. Entries are tracked by id, so renaming or replacing one does not abort
+/// the download.
 pub struct ReadGrant {
     files: Files,
-    /// These must stay visible.
+    /// Entries that must stay visible.
     entries: Vec<EntryId>,
-    /// These must also stay in the folder of the caller's token or link.
+    /// Entries that must also stay in the folder of the caller's token or link.
     in_scope: BTreeSet<EntryId>,
     /// What the link shows, if the caller is its visitor.
     shared: Option<EntryId>,
-    /// The folder whose contents are being sent at any depth, and those that were moved out of it.
+    /// The folder whose contents are being sent at any depth, and the folders that were moved out of it.
     folders: BTreeSet<EntryId>,
     /// The log index up to which moves have been looked at.
     seen: u64,
@@ -115,7 +115,7 @@ impl ReadGrant {
         if !self.reaches(&now)? {
             return Err(ended());
         }
-        // At the top level it can get permissions of its own.
+        // At the top level a folder can get permissions of its own.
         if now.node.is_folder() && (now.node.folder == ROOT || !self.is_within(*id, is_sent)?) {
             self.folders.insert(*id);
             self.in_scope.insert(*id);

@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(crate) struct BundledFiles {
     /// The log position at which the index was last known to be current.
     checked: Option<LogPosition>,
-    /// The folders that it was built from, with their bytes and files.
+    /// The folders that the index was built from, with their bytes and files.
     folders: Vec<(EntryId, u64, u64)>,
     hasher: RandomState,
     /// By the hash of their content, sorted.

@@ -26,7 +26,7 @@ const MIN_FILE_BYTES: u64 = 16 << 10;
 const USE_PRECISION: Duration = Duration::from_secs(7 * 24 * 3_600);
 const MAX_UNSAVED_FAILURES: usize = 256;
 
-/// What a thumbnail was made for. It is deleted once that no longer exists.
+/// What a thumbnail was made for. The thumbnail is deleted once its owner no longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant)] // They are never collected.
 pub enum PictureOwner {

@@ -56,7 +56,7 @@ pub(super) struct Thumbnails {
     requests: Arc<()>,
     uploads: Mutex<VecDeque<(Instant, EntryId)>>,
     upload_queued: Notify,
-    /// A log index at which all owners in the cache still existed, or `u64::MAX` if it is empty.
+    /// A log index at which all owners in the cache still existed, or `u64::MAX` if the cache is empty.
     checked_at: AtomicU64,
     stored: Notify,
 }

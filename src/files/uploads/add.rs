@@ -51,7 +51,7 @@ const PROGRESS_BYTES: u64 = 262_144;
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a holder may take to store what it was sent.
 const STORE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Maximum entries per upload. They are kept in temporary files until it is committed.
+/// Maximum entries per upload. They are kept in temporary files until the upload is committed.
 pub const MAX_ENTRIES: usize = 1_000_000;
 /// Maximum folder depth of an upload.
 pub const MAX_DEPTH: usize = 128;

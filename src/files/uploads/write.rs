@@ -26,7 +26,8 @@ use std::sync::OnceLock;
 pub struct Checksums(pub String);
 
 impl Checksums {
-    /// The property that holds them. Its value includes the CID, because the file's next version inherits it.
+    /// The property that holds the checksums. Its value includes the CID, because the file's next version
+    /// inherits the property.
     pub const PROPERTY: &str = "{urn:pinfold}checksums";
     const TAGS: [&str; 2] = ["<checksums xmlns=\"urn:pinfold\">", "</checksums>"];
 
@@ -42,8 +43,8 @@ impl Checksums {
 }
 
 impl Files {
-    /// Stores one file. `attributes` go into the entry, and do not affect the CID. So do the `checksums`, if
-    /// they are set by the end of the content.
+    /// Stores one file. `attributes` go into the entry, and do not affect the CID. The `checksums` go into
+    /// the entry too, if they are set by the end of the content.
     #[boxed]
     pub async fn write(
         &self,

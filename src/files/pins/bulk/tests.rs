@@ -80,7 +80,7 @@ fn a_pin_that_is_there_just_so_is_left_alone() {
     let mut requested = pin(1, 2, &[]);
     requested.timestamp = Timestamp::from_secs(99);
     assert_eq!(decide(requested.clone(), Some(&there), false, &all).expect("decided").0, "unchanged");
-    // An earlier line may be about to change it.
+    // An earlier line may be about to change the pin.
     assert_eq!(decide(requested.clone(), Some(&there), true, &all).expect("decided").0, "asks");
     requested.name = "other".into();
     let (what, changed) = decide(requested, Some(&there), false, &all).expect("decided");

@@ -27,7 +27,7 @@ pub(super) struct PlannedStep {
     is_interim: bool,
     /// The step only restores a time and mode.
     pub(super) resets_attributes: bool,
-    /// The top-level folder that it changes, and by how many bytes that grows.
+    /// The top-level folder that the step changes, and that folder's growth in bytes.
     growth: (EntryId, i128),
     /// The index of the step that returns the enclosing folder.
     after: Option<usize>,
@@ -36,7 +36,7 @@ pub(super) struct PlannedStep {
 pub(super) struct ReturningEntry {
     pub(super) id: EntryId,
     pub(super) leaves_remnant: bool,
-    /// Its present path, unless it is in Removed.
+    /// The entry's present path, unless it is in Removed.
     from: Option<String>,
 }
 
@@ -143,7 +143,7 @@ impl RewindPlanner<'_> {
         for (folder, name, path, why) in std::mem::take(&mut self.timeline.lost) {
             let is_old = |there: Node| !self.timeline.is_newer(&there) && !self.returning.contains(&there.id);
             let is_wanted = self.wanted.get(&folder).is_some_and(|wanted| wanted.contains_key(&name.key));
-            // A copy of it may have been restored.
+            // A copy of the lost entry may have been restored.
             if !is_wanted
                 && !self.files.tree.child(folder, &name.key)?.is_some_and(is_old)
                 && self.lost.insert((folder, name.key))

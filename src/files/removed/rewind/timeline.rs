@@ -22,7 +22,7 @@ pub(super) enum PastState {
     Kept(Rc<PastPlace>),
     /// The entry was somewhere else, or cannot be restored.
     Elsewhere,
-    /// It did not exist, or was in Removed.
+    /// The entry did not exist, or was in Removed.
     Absent,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct PastPlace {
 /// How a displaced entry gets back to its former place.
 pub(super) struct ReturnTrip {
     pub(super) former: FormerPlace,
-    /// Its present path and top-level folder, unless it is in Removed.
+    /// The entry's present path and top-level folder, unless it is in Removed.
     pub(super) from: Option<(String, EntryId)>,
     pub(super) leaves_remnant: bool,
 }
@@ -444,7 +444,7 @@ impl<'f> Timeline<'f> {
             if path.node.name == former.name && files.right(path)? >= AccessLevel::Read {
                 return Ok(true);
             }
-            // Its folder may have been opened since.
+            // The entry's folder may have been given wider permissions since.
             was_hidden |= path.node.origin.as_ref().is_some_and(|origin| {
                 origin.folder == former.folder && !principal.sees(origin.access.as_ref())
             });
@@ -485,8 +485,8 @@ impl<'f> Timeline<'f> {
         )
     }
 
-    /// Whether an entry may return to a place with more readers. It may if they could read all of it then, or
-    /// were granted access since.
+    /// Whether an entry may return to a place with more readers. It may if those readers could read the whole
+    /// entry at the target time, or were granted access since.
     fn may_open(&self, from: &NodePath, to: &PastPlace, has_remnant: bool) -> Result<bool> {
         let top = match from.removed_from() {
             Some(origin) if origin.folder != ROOT => self.files.ancestors_at(origin.folder, origin.at)?.pop(),
