@@ -10,8 +10,8 @@
 //!
 //! # Invariants
 //! - A service uses only services above it in this table, and gets them in its constructor.
-//! - Pins, entries and blocks are read here without a check of rights, so only `files` and `cluster` may depend
-//!   on this crate.
+//! - Pins, entries and blocks are read here without a check of rights, so only `files` and `cluster` may
+//!   depend on this crate.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 

@@ -78,7 +78,7 @@ impl Principal {
         self.role == Role::Admin && self.scope.is_none()
     }
 
-    /// Whether they reach content only by its path, and see nothing of pins and boards.
+    /// Whether the caller reaches content only by path, and sees nothing of pins and boards.
     pub fn is_limited(&self) -> bool {
         self.role.is_limited() || self.scope.is_some()
     }
@@ -87,7 +87,7 @@ impl Principal {
         self.scope.is_some_and(|scope| scope.is_append_only)
     }
 
-    /// Refuses those who see nothing of pins and boards.
+    /// Refuses callers who see nothing of pins and boards.
     pub fn check_unlimited(&self) -> Result<()> {
         self.check_unscoped("do this")?;
         if !self.is_limited() {
@@ -116,15 +116,15 @@ impl Principal {
         Err(Error::forbidden(format!("a token for one folder may not {action}: use a password")))
     }
 
-    /// Whether they control a folder with these permissions. A removed user's folders belong to admins who
-    /// are logged in as themselves, not with a token.
+    /// Whether the caller controls a folder with these permissions. A removed user's folders belong to admins
+    /// who are logged in as themselves, not with a token.
     pub fn owns(&self, access: Option<&FolderAccess>) -> bool {
         let is_person = self.author.user.is_some() && self.author.token.is_none();
         self.viewer.owns(access)
             || self.is_admin() && is_person && access.is_some_and(FolderAccess::is_ownerless)
     }
 
-    /// What their role and these permissions allow, within their scope.
+    /// What the caller's role and these permissions allow, within their scope.
     pub fn right(&self, access: Option<&FolderAccess>) -> AccessLevel {
         let granted = if self.owns(access) { AccessLevel::Write } else { self.viewer.right(access) };
         let as_token = access
@@ -134,7 +134,8 @@ impl Principal {
         granted.min(if self.role.writes() { AccessLevel::Write } else { AccessLevel::Read })
     }
 
-    /// Whether they are a token for one folder that acts for no user, and so is named in permissions itself.
+    /// Whether the caller is a token for one folder that acts for no user, and so is named in permissions
+    /// itself.
     fn is_folder_token(&self) -> bool {
         self.scope.is_some() && self.author.token.is_some() && self.author.user.is_none()
     }
@@ -143,7 +144,7 @@ impl Principal {
         self.right(access) >= AccessLevel::Read
     }
 
-    /// Whether a folder with these permissions is their own, or they are an admin who may change it.
+    /// Whether the caller owns a folder with these permissions, or is an admin who may change it.
     pub fn manages(&self, access: Option<&FolderAccess>) -> bool {
         let is_own = access.is_some() && self.owns(access) && self.scope.is_none();
         self.right(access) == AccessLevel::Write && (self.is_admin() || is_own)

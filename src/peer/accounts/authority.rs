@@ -134,7 +134,7 @@ impl CertificateAuthority {
         let permitted_subtrees = zones.into_iter().chain(networks).collect();
         let mut params = CertificateParams::default();
         params.distinguished_name = common_name(name);
-        // Fixed dates, because the clock may be wrong and nobody wants to install it twice.
+        // Fixed dates, because the clock may be wrong and nobody wants to install the certificate twice.
         (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2099, 12, 31));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -55,7 +55,6 @@ impl LocalPeer {
         uptime::answers(&calls);
     }
 
-    /// This peer's background jobs.
     pub fn workers(&self) -> &Workers {
         &self.workers
     }

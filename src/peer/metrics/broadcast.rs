@@ -176,8 +176,8 @@ impl MetricsService {
         *self.undelivered.lock() = cut(why, MAX_REASON).to_owned();
     }
 
-    /// Withdraws the report of an undelivered alert. If it was about the other group too, the notifier makes
-    /// it again.
+    /// Withdraws the report of an undelivered alert. If the report covered the other group too, the notifier
+    /// repeats it.
     pub fn note_passed_test(&self, group: AlertGroup) {
         self.passed_tests.lock()[group as usize] = true;
         self.share_undelivered("");

@@ -20,9 +20,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 pub enum NotReady {
     FollowerMode,
     NoMajority,
-    /// The disk with its databases is full. A board whose block store alone is full passes uploads on.
+    /// The disk with the board's databases is full. A board whose block store alone is full passes uploads
+    /// on.
     DiskFull,
-    /// It cannot read any file yet.
+    /// The board cannot read any file yet.
     StoreOpening,
     /// No running board has room for content.
     NoRoom,

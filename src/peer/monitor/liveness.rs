@@ -10,9 +10,9 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// Its ping is valid.
+    /// The peer's ping is valid.
     Live,
-    /// It has no valid ping, but may come back.
+    /// The peer has no valid ping, but may come back.
     Silent,
     /// Silent for longer than the grace time.
     Gone,

@@ -34,7 +34,7 @@ pub const DRAINED: &str = "drained";
 /// Metric of a peer whose store is unavailable, with the outage's duration in milliseconds. Also sent with
 /// the ping.
 pub const CONTENT_AWAY: &str = "content-away";
-/// The weight of that reading while the store is being opened.
+/// The weight of the [`CONTENT_AWAY`] reading while the store is being opened.
 pub const STORE_OPENING: i64 = 1;
 
 /// A metric as a peer sends it.
@@ -66,9 +66,9 @@ pub enum AlertGroup {
 pub struct SentAlert {
     /// The age of the notice that the problem began.
     pub begun: u64,
-    /// The age of the latest notice about it.
+    /// The age of the latest notice about the problem.
     pub heard: u64,
-    /// Whether it is ongoing, as far as the recipients know.
+    /// Whether the problem is ongoing, as far as the recipients know.
     pub lasts: bool,
 }
 
@@ -83,34 +83,34 @@ pub struct Ping {
     /// The peer's pinfold release; 0.1 does not send it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// The alerts sent to the recipients in its service.json; absent if it has no such recipients.
+    /// The alerts sent to the recipients in the peer's service.json; absent if it has no such recipients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<SentAlerts>,
     /// The same for the recipients of the cluster's own settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told_for_cluster: Option<SentAlerts>,
-    /// When a certificate of its HTTP APIs expires, in Unix time; absent unless that is soon.
+    /// When a certificate of the peer's HTTP APIs expires, in Unix time; absent unless that is soon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<i64>,
-    /// Why its last notice failed on at least one channel.
+    /// Why the peer's last notice failed on at least one channel.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undelivered: String,
     /// Absent for a private board.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public: Option<pinfold_base::types::PublicBoard>,
-    /// Failed logins there, while they are enough for an alert.
+    /// Failed logins at the peer, while there are enough for an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_logins: Option<FailedLogins>,
-    /// The highest cluster version that it speaks (see `pinfold_state::version`); 0 if absent.
+    /// The highest cluster version that the peer speaks (see `pinfold_state::version`); 0 if absent.
     #[serde(default)]
     pub speaks: u16,
     /// Equal for peers on one machine; absent before 0.12.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub machine: String,
-    /// How many copies it is verifying so that others can be dropped; absent for none.
+    /// How many copies the peer is verifying so that others can be dropped; absent for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifying: Option<u64>,
-    /// The URL of its page, while other machines can reach that.
+    /// The URL of the peer's page, while other machines can reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page: Option<String>,
     /// The cluster's name, while another device keeps this board from answering it.

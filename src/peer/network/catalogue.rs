@@ -6,13 +6,12 @@ use parking_lot::Mutex;
 use pinfold_state::tree::EntryId;
 use std::collections::BTreeMap;
 
-/// The marked files and folders.
 pub(super) type MarkedEntries = Mutex<BTreeMap<EntryId, MarkedEntry>>;
 
 #[derive(Default)]
 pub struct MarkedEntry {
     pub path: String,
-    /// With the time when it was computed.
+    /// The entry's CID, and when it was computed.
     pub root: Option<(Cid, i64)>,
     pub is_current: bool,
 }

@@ -98,7 +98,7 @@ impl PublicNetwork {
         self.local.consensus().propose(Command::Public(change)).await.map(drop)
     }
 
-    /// Sets the target settings for [`PublishingService::settle_node`], and returns the previous ones.
+    /// Sets the target settings for `PublishingService::settle_node`, and returns the previous ones.
     pub fn request_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
         let before = std::mem::replace(
             &mut *self.requested.lock(),

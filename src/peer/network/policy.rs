@@ -106,7 +106,8 @@ pub fn has_private_files(tree: &Tree) -> Result<bool> {
 }
 
 impl PublishingPolicy {
-    /// Whether this board has to keep a copy of a pin, if that is public, although it is not allocated here.
+    /// Whether this board has to keep a copy of a pin that is not allocated here, provided that the pin is
+    /// public.
     pub fn stands_in_for(&self, pin: &Pin) -> bool {
         let may_be_public = pin.mark().unwrap_or(self.scope == PublicScope::All);
         may_be_public

@@ -34,7 +34,7 @@ pub(super) fn answers(calls: &Handlers<'_, PublicNetwork>) {
 }
 
 pub struct PinVisibility {
-    /// Whether public boards share it, or would if there were any.
+    /// Whether public boards share the pin, or would if there were any.
     pub public: bool,
     pub announced: bool,
 }
@@ -47,7 +47,7 @@ pub struct BoardReport {
     connected: bool,
     /// As last heard.
     scope: PublicScope,
-    /// `None` if it is private, does not answer, or runs an earlier release.
+    /// `None` if the board is private, does not answer, or runs an earlier release.
     status: Option<PublicStatus>,
 }
 

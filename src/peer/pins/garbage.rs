@@ -59,8 +59,8 @@ impl WantedContent for ClusterContent {
         let local = &service.local;
         match local.consensus.read_index().await {
             Ok(()) => self.caught_up.store(true, Ordering::Relaxed),
-            // What was acknowledged since is kept by the leases of its uploads, which wait for a majority
-            // too.
+            // Content acknowledged since the last catch-up is kept by its uploads' leases, which wait for a
+            // majority too.
             Err(_) if self.caught_up.load(Ordering::Relaxed) => {}
             Err(error) => {
                 return Err(Error::new(

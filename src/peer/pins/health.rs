@@ -144,7 +144,7 @@ impl PinService {
         self.local.check_writable()?;
         let mut existing = self.local.find(&cid)?;
         if existing.is_some() {
-            // It may have been removed a moment ago, and then there would be nothing to follow.
+            // The pin may have been removed a moment ago, and then there would be nothing to follow.
             self.local.catch_up().await?;
             existing = self.local.find(&cid)?;
         }

@@ -59,7 +59,7 @@ pub struct PinService {
     plain: plain::PlainPins,
     last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
     /// Held for reading by uploads, and for writing by a collection in an external IPFS daemon, which knows
-    /// nothing of them.
+    /// nothing of uploads.
     pub uploads: Arc<smol::lock::RwLock<()>>,
 }
 

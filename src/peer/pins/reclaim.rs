@@ -23,7 +23,7 @@ const REST_FACTOR: u32 = 10;
 
 pub(super) struct LastCollection {
     scrub_window: u64,
-    /// The log index at its start, if it succeeded.
+    /// The log index at the start of the collection, if it succeeded.
     applied: Option<u64>,
     ended: Instant,
     took: Duration,
@@ -40,7 +40,8 @@ pub(super) fn answers(calls: &Handlers<'_, PinService>) {
 }
 
 impl PinService {
-    /// Has a board collect its garbage if that is due. False while garbage may be what fills it.
+    /// Has a board collect garbage if a collection is due. Returns false while garbage may be what fills the
+    /// board.
     #[boxed]
     pub async fn reclaim(&self, board: PeerId) -> Result<bool> {
         let rpc = &self.local.rpc;

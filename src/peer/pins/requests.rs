@@ -27,7 +27,7 @@ impl PinService {
         let mut pin = self.described(cid, options)?;
         let mut known = Vec::new();
         match self.local.find(&cid)? {
-            // It has holders, and the leader adds more if the request needs them.
+            // The existing pin has holders, and the leader adds more if the request needs them.
             Some(old) => (pin.allocations, known) = (old.allocations, old.requests),
             None => pin = self.placed(pin, None, &[]).await?,
         }

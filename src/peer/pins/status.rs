@@ -1,7 +1,7 @@
 //! Global status: a merge of sorted streams, one per peer, against the shared state. Bounded memory.
 //!
-//! Every peer sends its rows in key order (see `tracker::rows`); this peer walks its own copy of the state in
-//! the same order. What the state says about peers that hold nothing (`remote`) is added here, so it
+//! Every peer sends its rows in key order (see `pinfold_tracker::rows`); this peer walks its own copy of the
+//! state in the same order. What the state says about peers that hold nothing (`remote`) is added here, so it
 //! never crosses the network. A peer that cannot be asked, or is lost on the way, shows as `cluster_error`
 //! with the reason from there on.
 

@@ -42,7 +42,7 @@ impl RequestStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaSummary {
     pub status: RequestStatus,
-    /// Boards in reach that have it.
+    /// Boards in reach that have the pin.
     pub copies: u16,
     pub wanted: u16,
     /// Whether the status is queued or pinning only because a failed attempt is being repeated.

@@ -133,7 +133,7 @@ fn pin_without_files(local: &LocalPeer, cid: &Cid) -> Option<Pin> {
 #[serde(rename_all = "snake_case")]
 pub enum PinPast {
     NeverFetched,
-    /// A board that is off, has left or no longer holds it may have had it.
+    /// A board that is off, has left or no longer holds the pin may have had its content.
     NeverOnTheseBoards,
     #[serde(other)]
     Unknown,
@@ -172,7 +172,7 @@ impl UnfetchedCheck {
         Ok(runtime::unblock(move || cids.into_iter().enumerate().map(judge).collect()).await)
     }
 
-    /// Those of these pins that no board has ever had. One without a reason has begun to arrive.
+    /// The pins among `cids` that no board has ever had. A pin without a reason has begun to arrive.
     #[boxed]
     pub async fn among(&self, cids: Vec<Cid>) -> HashMap<Cid, Option<UnfetchedReason>> {
         if cids.is_empty() || self.has_failed.load(Relaxed) {
@@ -229,7 +229,8 @@ impl UnfetchedCheck {
         try_join_all(boards.iter().map(|board| self.local.rpc.ask(*board, method, &keys))).await.ok()
     }
 
-    /// Puts the reason in front of the holders' errors. It stays there while they try again.
+    /// Prefixes the holders' errors with the reason why a pin was never fetched. The prefix stays during
+    /// retries.
     pub(super) async fn explain(&self, items: Vec<&mut GlobalPinInfo>) {
         let mut failed: Vec<(Cid, &mut GlobalPinInfo)> = Vec::new();
         for item in items {

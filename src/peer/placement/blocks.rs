@@ -78,7 +78,7 @@ impl PlacementService {
             consensus.members().into_iter().filter(|member| !member.witness && consensus.answers(member));
         let answers =
             join_all(boards.map(|board| self.local.rpc.ask(board.peer_id, &HAS_BLOCKS, &keys))).await;
-        // A board that cannot tell may have it.
+        // A board that cannot tell may have the block.
         let nobody_has = |n: usize| {
             answers.iter().all(|answer| answer.as_ref().is_ok_and(|has| has.get(n) == Some(&false)))
         };

@@ -32,10 +32,10 @@ pub struct MemberStore {
     pub limit: u64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// Whether it is still being opened. `error` then has the progress.
+    /// Whether the store is still being opened. `error` then has the progress.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub opening: bool,
-    /// Whether `error` says that it is out of service, and not merely slow.
+    /// Whether `error` says that the store is out of service, and not merely slow.
     #[serde(skip)]
     pub is_down: bool,
 }
@@ -60,11 +60,11 @@ pub struct CopyCounts {
     pub named: usize,
     /// Holders that report a complete copy.
     pub there: usize,
-    /// Holders that are fetching it.
+    /// Holders that are fetching the pin.
     pub pinning: usize,
-    /// Holders that have queued it, or do not know of it yet.
+    /// Holders that have queued the pin, or do not know of it yet.
     pub queued: usize,
-    /// Holders that failed to fetch it, or lost it.
+    /// Holders that failed to fetch the pin, or lost it.
     pub failed: usize,
     /// The pinning or queued holders that have not failed before.
     hopeful: usize,
@@ -82,7 +82,7 @@ pub struct CopyCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ZoneCount {
     pub confirmed: usize,
-    /// Including the holders that may have fetched it before they fell silent.
+    /// Including the holders that may have fetched the pin before they fell silent.
     pub at_most: usize,
 }
 
@@ -122,7 +122,7 @@ impl CopyCounts {
         self.fewest.unwrap_or(self.named.saturating_sub(self.silent)).max(1)
     }
 
-    /// Whether it is being fetched, but only by holders that have failed before.
+    /// Whether the pin is being fetched, but only by holders that have failed before.
     pub(crate) fn is_retried(self) -> bool {
         self.pinning + self.queued > 0 && self.hopeful == 0
     }

@@ -42,7 +42,7 @@ impl PlacementService {
         }))
     }
 
-    /// Starts answering the other peers, and starts its workers.
+    /// Registers the RPC handlers and starts the service's workers.
     pub fn start(self: &Arc<Self>) -> Vec<Task<()>> {
         let calls = self.local.rpc.answers(self.clone());
         blocks::answers(&calls);

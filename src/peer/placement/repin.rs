@@ -7,12 +7,12 @@
 //! that the decision saw.
 //!
 //! ```text
-//!  metrics ──> Liveness ──> View ──> pass (pass.rs): every pin, page by page
-//!                            ^          grow: add holders      ─┐
-//!  drain (drain.rs) ─────────┤          settle: drop holders   ─┴─> PinChange::Move, ≤ 1,000 a time
-//!  vacate (jobs.rs) ─────────┘          report ──> whoever waits for a peer to be empty
+//!  metrics ──> Liveness ──> ClusterView ──> pass (pass.rs): every pin, page by page
+//!                            ^                 grow: add holders      ─┐
+//!  drain (drain.rs) ─────────┤                 settle: drop holders   ─┴─> PinChange::Move, ≤ 1,000 a time
+//!  vacate (jobs.rs) ─────────┘                 report ──> whoever waits for a peer to be empty
 //!  rebalance (rebalance.rs) ──> its own moves, of pins that the passes leave alone meanwhile
-//!  membership/removal.rs ──> vacate, then the rest (handover.rs); runs on the peer that was asked
+//!  cluster/membership/removal.rs ──> vacate, then the rest (handover.rs); runs on the peer that was asked
 //!  garbage collection ──> collection.rs, which goes by released.rs; runs on every peer
 //!  whatever drops a copy ──> guard.rs ──> verifier.rs, on each holder that stays
 //! ```
@@ -325,7 +325,7 @@ impl PlacementService {
                 }
                 let drained = monitor.reading(DRAINED, &peer, now).is_some();
                 let is = match presence {
-                    // Even if it seems dead: it may come back, and its copy may be the only one.
+                    // Even if the peer seems dead: it may come back, and its copy may be the only one.
                     _ if vacating.contains(&peer) => HolderState::Leaving,
                     Presence::Live if drained => HolderState::Leaving,
                     Presence::Live => HolderState::Live,

@@ -83,7 +83,7 @@ pub struct BoardScrub {
     /// Only `error` is set for a board that could not be asked.
     #[serde(flatten)]
     pub status: ScrubStatus,
-    /// Damage to a whole block file or to the block index that it has found within the last day.
+    /// Damage to a whole block file or to the block index that the board has found within the last day.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub incident: String,
 }

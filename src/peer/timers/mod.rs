@@ -43,7 +43,7 @@ impl Timers<'_> {
         self.start(expiries, deadline.saturating_duration_since(Instant::now())).await
     }
 
-    /// Gives a pin the timer of the one whose expiry it takes over.
+    /// Copies the timer of `source` to the pin `cid`, which takes over its expiry.
     #[boxed]
     pub(crate) async fn copy(&self, source: Cid, cid: Cid, date: i64) -> Result<()> {
         let Some(timer) = Timer::find(&self.0.tree(), source.into(), date)? else { return Ok(()) };

@@ -229,7 +229,7 @@ impl PlacementService {
         Ok(self.local.ipfs.pin_state(&cid).await? == IpfsPin::Unpinned && self.lacks(cid).await)
     }
 
-    /// Of pins that this cluster does not have, those that it is known to have had.
+    /// Takes pins that this cluster lacks, and returns the ones that it is known to have deleted.
     async fn deleted_among(&self, pins: &[FormerPin]) -> Result<Vec<Cid>> {
         let (cluster_id, state) = (self.local.consensus.status().cluster_id, &self.local.state);
         let (mut deleted, mut unknown) = (Vec::new(), Vec::new());
@@ -246,7 +246,7 @@ impl PlacementService {
         let mut writes = Vec::new();
         for cid in &cids {
             writes.extend(self.local.ipfs.stage_unpin(cid).await?);
-            // It may have been pinned again since it was judged.
+            // The CID may have been pinned again since it was judged.
             if self.is_allocated_here(cid)? {
                 self.local.tracker().recover(cid).await?;
             }

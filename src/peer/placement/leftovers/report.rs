@@ -35,10 +35,10 @@ const MAX_LISTED: u32 = 500;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leftover {
     pub cid: String,
-    /// The path or name that it had; empty if unknown.
+    /// The pin's former path or name; empty if unknown.
     pub name: String,
     pub size: Option<u64>,
-    /// Whether it may have been private. Its CID and name are then shown only on a board.
+    /// Whether the pin may have been private. Its CID and name are then shown only on a board.
     pub private: bool,
 }
 

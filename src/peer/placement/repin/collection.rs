@@ -107,7 +107,7 @@ impl Worker for SurplusVerifier {
 pub(crate) struct CollectionGuard {
     service: Arc<PlacementService>,
     released: Option<FingerprintSet>,
-    /// How much longer it may wait for verifications.
+    /// How much longer the collection may wait for verifications.
     wait_budget: Duration,
     /// Whether a later collection will ask about some of the same pins.
     will_ask_again: bool,

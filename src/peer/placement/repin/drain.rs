@@ -175,7 +175,7 @@ fn drained_reading(ttl_ms: u64) -> MetricReading {
     MetricReading { name: DRAINED.into(), value: "true".into(), weight: 0, partitionable: false, ttl_ms }
 }
 
-/// Writes the flag durably, so that a peer that has announced it is still drained after a power cut.
+/// Writes the flag durably, so that a peer that has announced the flag is still drained after a power cut.
 fn persist(file: &Path, yes: bool) -> Result<()> {
     if yes {
         let text = here("This peer is drained and accepts no new pins. `pinfold drain --undo` ends that.\n");

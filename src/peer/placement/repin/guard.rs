@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 /// How long [`PlacementService::until_agreed`] waits while nothing is being copied or verified.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// The shortest and the longest pause between two of its rounds.
+/// The shortest and the longest pause between two rounds of `until_agreed`.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
@@ -61,7 +61,6 @@ pub(super) struct PendingCounts {
     pub stuck: u64,
 }
 
-/// An empty set of verifications.
 pub(super) fn verifications() -> Mutex<Verifications> {
     let now = || pinfold_base::clock::Timestamp::now().unix_nanos().unsigned_abs();
     Mutex::new(Verifications::new(random::id().unwrap_or_else(|_| now())))

@@ -89,8 +89,8 @@ impl Handover<'_> {
         Ok(())
     }
 
-    /// Of pins that are allocated to others, those that no holder has whole, and of which the peer has
-    /// something.
+    /// Takes pins allocated to other peers, and returns the ones that no holder has whole and that the
+    /// leaving peer has blocks of.
     async fn last_copies_among(&self, cids: &[Cid]) -> Result<Vec<Cid>> {
         let copies = self.service.whole_copies(cids, self.peer).await?.into_iter();
         let cids = Vec::from_iter(copies.filter(|(_, holders)| holders.is_empty()).map(|(cid, _)| cid));

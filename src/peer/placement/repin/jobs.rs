@@ -76,7 +76,7 @@ pub(super) enum MoveJob {
     Rebalance { dry_run: bool },
 }
 
-/// Marks a peer to be emptied until it is dropped.
+/// Marks a peer to be emptied until this guard is dropped.
 struct VacateGuard<'a> {
     shared: &'a RepinState,
     peer: PeerId,

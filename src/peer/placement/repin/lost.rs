@@ -53,9 +53,9 @@ impl LostContent {
 pub struct StrandedPart {
     pub peer: String,
     pub cid: String,
-    /// Its path or name, or else its CID.
+    /// The pin's path or name, or else its CID.
     pub name: String,
-    /// Whether only ordinary files keep it, which no unpin removes.
+    /// Whether the pin is kept only by ordinary files, which no unpin removes.
     #[serde(default)]
     pub files_only: bool,
 }

@@ -64,7 +64,7 @@ pub(super) struct PassReport {
     pub verifying: u64,
     /// Pins that have fewer copies than they should, with nobody to hold more.
     pub short: u64,
-    /// One of them.
+    /// One of the `short` pins.
     pub example: Option<Cid>,
     pub left: BTreeMap<PeerId, RemainingPins>,
 }
@@ -73,7 +73,7 @@ pub(super) struct PassReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RemainingPins {
     pub pins: u64,
-    /// Pins that have left it since this peer was started.
+    /// Pins that have left the peer being emptied since this peer was started.
     pub moved: u64,
     /// Remaining pins that their new holders are fetching.
     pub coming: u64,
@@ -112,7 +112,7 @@ struct LastPass {
     candidates: Vec<(PeerId, u64)>,
     full: Vec<PeerId>,
     short: bool,
-    /// Whether it looked for pins to spread wider. A zone that leaves is then noted, so that its return
+    /// Whether the pass looked for pins to spread wider. A zone that leaves is then noted, so that its return
     /// triggers a pass.
     widened: bool,
     at: Instant,

@@ -256,7 +256,7 @@ impl PlacementService {
             moves.push(pin.to(with.clone()));
             in_flight.insert(pin.cid, PendingMove { swap, with, idle: None, is_returning: false });
         }
-        // Mark them before the commit, so that no pass sees the extra holder and trims it.
+        // Mark the pins as busy before the commit, so that no pass sees the extra holder and trims it.
         self.repin.busy.lock().extend(moves.iter().map(|m| m.cid));
         self.propose_moves(moves).await.map(|_| ())
     }

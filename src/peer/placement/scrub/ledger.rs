@@ -35,12 +35,12 @@ pub(super) struct ScrubPass {
     /// What was verified last: the number of a block file, or with Kubo a pin's CID.
     pub(super) after: Option<Vec<u8>>,
     pub(super) done: u64,
-    /// Seconds of running time since it began.
+    /// Seconds of running time since the pass began.
     pub(super) seconds: u64,
     /// How many of its daily slices are done.
     #[serde(default)]
     pub(super) slices: u64,
-    /// Whether somebody asked for it, so that it runs at full speed.
+    /// Whether somebody asked for the pass, so that it runs at full speed.
     pub(super) requested: bool,
     /// The most keys that the store had at the start of a slice.
     #[serde(default)]
@@ -53,7 +53,7 @@ pub(super) struct ScrubPass {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ScrubLedger {
     version: u32,
-    /// The IPFS node that this is about. A new disk has a new one.
+    /// The IPFS node that the ledger describes. A new disk has a new node.
     pub(super) node: String,
     pub(super) pass: ScrubPass,
     pub(super) finished: Option<Timestamp>,
@@ -61,7 +61,7 @@ pub(super) struct ScrubLedger {
     pub(super) repaired: u64,
     /// Damaged blocks found during each recent pass, the current one first.
     recent: Vec<u64>,
-    /// Reading the file has failed, so it may hold a history that this lacks.
+    /// Reading the file has failed, so the file may hold history that this ledger lacks.
     #[serde(skip)]
     pub(super) is_unread: bool,
 }
