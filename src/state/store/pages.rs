@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::Arc;
 
 const MAGIC: u32 = 0xBEEF_C0DE;
 const VERSION: u32 = 1;
@@ -215,11 +217,16 @@ pub fn verify(file: &Path) -> Result<()> {
         return Ok(());
     }
     check_word_size(file)?;
-    let first_fault = || match PageFile::open(file, None) {
+    let first_fault = |failures: &ReadFailures| match PageFile::open_as(
+        Layout { word: WORD },
+        file,
+        None,
+        failures.clone(),
+    ) {
         Ok(pages) if size <= VERIFIED => pages.walk(&[], &mut |_, _, _| ()).faults.into_iter().next(),
         opened => opened.err(),
     };
-    if first_fault().is_none() {
+    if first_fault(&ReadFailures::default()).is_none() {
         return Ok(());
     }
     // A disk that does not answer says nothing about the file.
@@ -232,8 +239,9 @@ pub fn verify(file: &Path) -> Result<()> {
     };
     let read = File::open(file).and_then(|mut opened| std::io::copy(&mut opened, &mut std::io::sink()));
     read.map_err(|error| unreadable(error.to_string()))?;
-    let Some(fault) = first_fault() else { return Ok(()) };
-    if fault.ends_with(&std::io::Error::from(rustix::io::Errno::IO).to_string()) {
+    let failures = ReadFailures::default();
+    let Some(fault) = first_fault(&failures) else { return Ok(()) };
+    if failures.0.load(Relaxed) {
         return Err(unreadable(fault));
     }
     Err(Error::corrupt(here(format!(
@@ -263,6 +271,18 @@ pub struct PageFile {
     layout: Layout,
     page: usize,
     meta: MetaPage,
+    failures: ReadFailures,
+}
+
+/// Whether the disk has refused a call, which says nothing about the file.
+#[derive(Clone, Default)]
+struct ReadFailures(Arc<AtomicBool>);
+
+impl ReadFailures {
+    fn note(&self, error: std::io::Error) -> std::io::Error {
+        self.0.fetch_or(error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()), Relaxed);
+        error
+    }
 }
 
 /// A bitmap of page numbers.
@@ -313,13 +333,14 @@ impl PageFile {
     /// # Errors
     /// A clause that says what is wrong with the file or its meta pages.
     pub fn open(path: &Path, txn: Option<u64>) -> Result<PageFile, String> {
-        PageFile::open_as(Layout { word: WORD }, path, txn)
+        PageFile::open_as(Layout { word: WORD }, path, txn, ReadFailures::default())
     }
 
     /// Opens a file of a 32-bit or a 64-bit system, at its last transaction.
     pub fn open_any(path: &Path) -> Result<PageFile, String> {
         let other = Layout { word: 12 - WORD };
-        PageFile::open(path, None).or_else(|fault| PageFile::open_as(other, path, None).map_err(|_| fault))
+        PageFile::open(path, None)
+            .or_else(|fault| PageFile::open_as(other, path, None, ReadFailures::default()).map_err(|_| fault))
     }
 
     /// Whether LMDB can open it on this system.
@@ -327,13 +348,19 @@ impl PageFile {
         self.layout.word == WORD
     }
 
-    fn open_as(layout: Layout, path: &Path, txn: Option<u64>) -> Result<PageFile, String> {
-        let file = File::open(path).map_err(|e| format!("it cannot be opened: {e}"))?;
-        let size = file.metadata().map_err(|e| format!("its size cannot be read: {e}"))?.len();
+    fn open_as(
+        layout: Layout,
+        path: &Path,
+        txn: Option<u64>,
+        failures: ReadFailures,
+    ) -> Result<PageFile, String> {
+        let file = File::open(path).map_err(|e| format!("it cannot be opened: {}", failures.note(e)))?;
+        let size =
+            file.metadata().map_err(|e| format!("its size cannot be read: {}", failures.note(e)))?.len();
         let mut bytes = [0; META];
         let mut read = |at: u64, number: u64| {
             file.read_exact_at(&mut bytes, at)
-                .map_err(|e| format!("meta page {number} cannot be read: {e}"))?;
+                .map_err(|e| format!("meta page {number} cannot be read: {}", failures.note(e)))?;
             meta_at(layout, &bytes, number)
         };
         let (first, page) = read(0, 0)?;
@@ -363,7 +390,7 @@ impl PageFile {
                 return Err(format!("the last page should be {}, far beyond the end of the file", meta.last));
             }
         }
-        Ok(PageFile { file, path: path.to_path_buf(), layout, page, meta })
+        Ok(PageFile { file, path: path.to_path_buf(), layout, page, meta, failures })
     }
 
     pub fn txn(&self) -> u64 {
@@ -491,7 +518,9 @@ impl PageFile {
 
     fn read(&self, bytes: &mut [u8], page: u64) -> Result<(), String> {
         let at = page * self.page as u64;
-        self.file.read_exact_at(bytes, at).map_err(|e| format!("page {page} cannot be read: {e}"))
+        self.file
+            .read_exact_at(bytes, at)
+            .map_err(|e| format!("page {page} cannot be read: {}", self.failures.note(e)))
     }
 
     /// Verifies a page and its subtree. `depth` is 1 at the leaves.
