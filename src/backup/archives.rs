@@ -124,7 +124,8 @@ pub(super) struct CopySummary<Files = Vec<AffectedFile>> {
     new: u64,
     /// The size of what was copied, as an archive for each new pin.
     pub(super) bytes: u64,
-    /// Pins whose content is partly or entirely missing from the backup, although the cluster may have had it.
+    /// Pins whose content is partly or entirely missing from the backup, although the cluster may have had
+    /// it.
     pub(super) unavailable: u64,
     #[serde(serialize_with = "as_count", skip_deserializing)]
     pub(super) never_fetched: CidSet,

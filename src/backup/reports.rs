@@ -1,5 +1,5 @@
-//! What `backup` and `restore` print with `--enc json`. A peer reads the reports of its jobs as the same types,
-//! with type parameters that skip the lists of names.
+//! What `backup` and `restore` print with `--enc json`. A peer reads the reports of its jobs as the same
+//! types, with type parameters that skip the lists of names.
 
 use crate::audit::BackupCondition;
 use crate::damage::AffectedFile;

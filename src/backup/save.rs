@@ -1,5 +1,5 @@
-//! Saves a snapshot of a running peer as one more numbered backup in a folder, or as a tar archive on standard
-//! output, and reports on it.
+//! Saves a snapshot of a running peer as one more numbered backup in a folder, or as a tar archive on
+//! standard output, and reports on it.
 
 use super::folder::{FolderBackup, LatestBackup, RotationReport};
 use super::manifest::{to_json, BackupPart, ContentCoverage, Manifest};

@@ -1,8 +1,8 @@
 //! `#[boxed]` makes an `async fn` return a boxed future.
 //!
 //! The body of a plain `async fn` is compiled again in every crate that awaits it, with all that it awaits,
-//! and is checked for `Send` again in every task that does. A box ends both, at the cost of one allocation per
-//! call. The crate `async-recursion` boxes too, but drops the unused parts of arguments before the future
+//! and is checked for `Send` again in every task that does. A box ends both, at the cost of one allocation
+//! per call. The crate `async-recursion` boxes too, but drops the unused parts of arguments before the future
 //! runs, which would release guards and leases early.
 
 use proc_macro::TokenStream;

@@ -109,8 +109,8 @@ impl Client {
         let mut authorization = None;
         let mut endpoints = None;
         let mut owner = None;
-        // Use pinfold's default folder even without `-c`, because `up` may have chosen other ports.
-        // The snap names root's folder for every user; the others use their login, as with the Debian package.
+        // Use pinfold's default folder even without `-c`, because `up` may have chosen other ports. The snap
+        // names root's folder for every user; the others use their login, as with the Debian package.
         let named =
             options.config.as_ref().map(PathBuf::from).filter(|folder| !snap::is_roots_folder(folder));
         let folder = named.or_else(|| {

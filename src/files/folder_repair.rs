@@ -1,7 +1,7 @@
 //! Rebuilds folder blocks that no neighbour can send, from the names and CIDs in the file tree.
 //!
-//! A folder's block lists the entries that were added with it, which still have its keeper. A rebuilt block is
-//! stored only if its hash is that of a lost one, so a folder that has changed too much does no harm.
+//! A folder's block lists the entries that were added with it, which still have its keeper. A rebuilt block
+//! is stored only if its hash is that of a lost one, so a folder that has changed too much does no harm.
 
 use super::dag::{finish_folder, stored_dag};
 use super::FileService;

@@ -28,7 +28,8 @@ pub(super) fn guarded(response: Response, guard: impl BodyGuard) -> Response {
 struct GuardedBody<G> {
     inner: ResponseBody,
     guard: G,
-    /// A frame that is ready at once goes out with the head, unchecked: it may be the response to signing out.
+    /// A frame that is ready at once goes out with the head, unchecked: it may be the response to signing
+    /// out.
     is_first_poll: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Keeps the cluster's record of damaged backups in step with the scheduled folder, and drops one for an admin.
+//! Keeps the cluster's record of damaged backups in step with the scheduled folder, and drops one for an
+//! admin.
 
 use super::schedule::parse_board;
 use super::{BackupJobService, DISK_TIMEOUT};

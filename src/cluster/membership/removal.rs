@@ -1,9 +1,9 @@
 //! The removal of a live peer, which runs in the background on the peer that was asked for it.
 //!
 //! The leaving peer is drained first, so that it gets nothing new and nobody relies on its copies. It is
-//! removed once they are [handed over](pinfold_peer::placement::repin). The removals under way are kept in a file
-//! and resumed after a restart. Undoing the drain cancels a removal, from any board. A removal that the guard
-//! refuses undoes its own drain.
+//! removed once they are [handed over](pinfold_peer::placement::repin). The removals under way are kept in a
+//! file and resumed after a restart. Undoing the drain cancels a removal, from any board. A removal that the
+//! guard refuses undoes its own drain.
 
 use super::MembershipService;
 use async_channel::{Receiver, Sender};

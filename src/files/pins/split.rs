@@ -46,7 +46,8 @@ impl Files {
             // No file is left whose copies could be verified.
             Ok(PrunedFolder::Nothing) => return self.split(&cid).await.map(|()| true),
             Ok(PrunedFolder::Whole) => return Ok(false),
-            // A lost folder block must not outlive its folder. The files keep their holders, so no copy is given up.
+            // A lost folder block must not outlive its folder. The files keep their holders, so no copy is
+            // given up.
             Err(_) if !self.keeps_a_folder(cid).await? => return self.split(&cid).await.map(|()| true),
             Err(error) => {
                 log::warn!(target: "cluster", "cannot free deleted files of the folder {cid}: {error}");

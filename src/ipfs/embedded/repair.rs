@@ -1,8 +1,8 @@
 //! Verifying copies, and repairing lost blocks.
 //!
-//! A loss starts concurrent jobs. Those of [`super::refetch`] get the block back, usually within milliseconds.
-//! Another walks the pins to find those that lack it, so that the peer stops counting those copies and has them
-//! repaired. All work from the store's durable list, so they resume after a restart.
+//! A loss starts concurrent jobs. Those of [`super::refetch`] get the block back, usually within
+//! milliseconds. Another walks the pins to find those that lack it, so that the peer stops counting those
+//! copies and has them repaired. All work from the store's durable list, so they resume after a restart.
 
 use super::blocks::PendingWrite;
 use super::node::Node;
@@ -167,8 +167,8 @@ impl Node {
         Ok(incomplete)
     }
 
-    /// Whether a lost block belongs to content that the cluster keeps and this node has not pinned, such as an
-    /// upload whose pin has just failed on that block.
+    /// Whether a lost block belongs to content that the cluster keeps and this node has not pinned, such as
+    /// an upload whose pin has just failed on that block.
     async fn lacks_unpinned_block(&self) -> Result<bool> {
         let Some(wanted) = self.wanted() else { return Ok(false) };
         let mut pages = wanted.wanted().await?.0.chunks(BATCH);

@@ -140,8 +140,8 @@ pub enum PinPast {
 }
 
 impl UnfetchedCheck {
-    /// Unlike [`UnfetchedCheck::among`], it also judges pins whose first attempt has not ended, and those that
-    /// were restored from another cluster.
+    /// Unlike [`UnfetchedCheck::among`], it also judges pins whose first attempt has not ended, and those
+    /// that were restored from another cluster.
     #[boxed]
     pub async fn pasts(&self, cids: Vec<Cid>) -> Result<Vec<PinPast>> {
         let (boards, is_any_off) = self.answering_boards();

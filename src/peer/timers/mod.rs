@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 pub struct Timers<'a>(pub &'a LocalPeer);
 
 impl Timers<'_> {
-    /// Must run before the expiry dates are stored. A cluster with older boards has no timers, only the dates.
+    /// Must run before the expiry dates are stored. A cluster with older boards has no timers, only the
+    /// dates.
     #[boxed]
     pub async fn start(&self, expiries: Vec<(TimerTarget, i64)>, left: Duration) -> Result<()> {
         if self.0.cluster_version() < version::TIMERS {

@@ -1,8 +1,8 @@
 //! The exit codes, what they mean, and after which of them a service manager may start the peer again.
 //!
 //! The codes themselves come from [`pinfold_base::Kind::exit_code`] and
-//! [`pinfold_client::failure::Failure::exit_code`]; tests check this table against both, and the units of `systemd/`
-//! against this table.
+//! [`pinfold_client::failure::Failure::exit_code`]; tests check this table against both, and the units of
+//! `systemd/` against this table.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {

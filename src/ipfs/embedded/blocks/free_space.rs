@@ -20,7 +20,8 @@ pub(super) const COPIES_LEAVE: u64 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WritePurpose {
     Blocks,
-    /// Writes that lead to space being freed: compaction's copies of live blocks, repairs, and the migrated index.
+    /// Writes that lead to space being freed: compaction's copies of live blocks, repairs, and the migrated
+    /// index.
     Copies,
 }
 

@@ -31,8 +31,8 @@ const MAX_UNLISTED: usize = 4_096;
 pub(super) struct LossRecord {
     /// Its entry, or what remained of its bytes, showed a dag-pb node without links.
     leaf: bool,
-    /// Where the block was, unless a walk has found it missing. The disk may return it after all, and it may be
-    /// the only copy.
+    /// Where the block was, unless a walk has found it missing. The disk may return it after all, and it may
+    /// be the only copy.
     location: Option<[u8; 12]>,
 }
 
@@ -194,8 +194,8 @@ impl Shared {
         Ok(())
     }
 
-    /// The parts of a segment from which a lost block may yet be read, in order. That is all of it if recovery
-    /// could not read it through.
+    /// The parts of a segment from which a lost block may yet be read, in order. That is all of it if
+    /// recovery could not read it through.
     pub(super) fn spared_in(&self, segment: u32) -> Result<Vec<Range<u64>>> {
         let is_unread = self.lengths(DAMAGED)?.get(&segment) == Some(&UNREAD);
         let mut spared = Vec::from_iter(is_unread.then_some(0..u64::MAX));
@@ -248,7 +248,8 @@ impl BlockStore {
         self.ask(|reply| WriterOp::Missing { hashes, reply }).await
     }
 
-    /// Empties the list because nothing needs its blocks, unless one was lost since `generation` or has a lease.
+    /// Empties the list because nothing needs its blocks, unless one was lost since `generation` or has a
+    /// lease.
     pub(crate) async fn dismiss_lost(&self, generation: u64) -> Result<()> {
         self.ask(|reply| WriterOp::Dismiss { generation, reply }).await
     }

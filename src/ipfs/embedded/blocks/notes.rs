@@ -32,8 +32,8 @@ pub(super) fn length(kind: &[u8], segment: u32, length: Option<u64>) -> MetaWrit
     ([kind, &segment.to_be_bytes()].concat(), length.map(|length| length.to_le_bytes().to_vec()))
 }
 
-/// A file's length, with the top bit set if it has no header. A good copy of a damaged file has another length or
-/// a header, and so another shape.
+/// A file's length, with the top bit set if it has no header. A good copy of a damaged file has another
+/// length or a header, and so another shape.
 pub(super) fn shape(length: u64, has_header: bool) -> u64 {
     length | u64::from(!has_header) << 63
 }

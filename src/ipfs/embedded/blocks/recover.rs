@@ -280,7 +280,8 @@ impl BlockWriter {
             let scan = writer.read_through(*number, from, newest)?;
             let (end, is_readable) = (scan.end, scan.is_readable());
             if !is_readable {
-                // Before the mark passes the file, or a crash would leave the unread part looking like garbage.
+                // Before the mark passes the file, or a crash would leave the unread part looking like
+                // garbage.
                 writer.write_notes(&[
                     notes::length(DAMAGED, *number, Some(UNREAD)),
                     notes::flag(AFTER_DAMAGE),

@@ -1,5 +1,5 @@
-//! Tells a damaged index from a disk that fails for a moment. Rebuilding a large index takes hours, so one bad
-//! read is no reason for it.
+//! Tells a damaged index from a disk that fails for a moment. Rebuilding a large index takes hours, so one
+//! bad read is no reason for it.
 
 use super::dir_handle::DirHandle;
 use super::StoreConfig;

@@ -142,7 +142,8 @@ pub(super) struct BlockWriter {
     sum: u64,
     /// The mark to commit while recovery is still scanning older segments.
     held_mark: Option<(u32, u64)>,
-    /// Segments in which blocks have returned since the last compaction began, so that its gaps may be outdated.
+    /// Segments in which blocks have returned since the last compaction began, so that its gaps may be
+    /// outdated.
     refilled: HashSet<u32>,
 }
 
