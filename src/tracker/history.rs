@@ -7,6 +7,7 @@
 //! old content look new to other peers. Content without a note may have been here. The note is part of the
 //! error text, so that earlier releases can still read the record.
 
+use super::fingerprints::Fingerprint;
 use super::plan::{AttemptOutcome, TrackerRecord};
 use super::runner::{Inner, Tracker};
 use parking_lot::Mutex;
@@ -116,6 +117,12 @@ impl TrackerRecord {
         self.error.rsplit_once(NOTE).map_or(&self.error, |(message, _)| message)
     }
 
+    /// After a failed unpin, the record no longer tells.
+    pub(super) fn may_have_had(&self) -> bool {
+        !matches!(self.achieved, AttemptOutcome::Intended | AttemptOutcome::UnpinFailed)
+            && self.note().is_none()
+    }
+
     fn note(&self) -> Option<&str> {
         self.error.rsplit_once(NOTE).map(|(_, note)| note)
     }
@@ -153,8 +160,10 @@ impl Tracker {
         let was_never_here = |record: TrackerRecord| {
             record.note().is_some() && FetchObstacle::of(record.message()) != FetchObstacle::Other
         };
+        let lost = inner.lost_copies.load()?;
         let so_far = |(history, key): (FetchHistory, &Vec<u8>)| {
             Ok(match history {
+                _ if lost.contains(&Fingerprint::of(key)) => None,
                 FetchHistory::Untried if inner.pin(key)?.is_some_and(is_followed) => {
                     Some(FetchHistory::NeverHad { obstacle: FetchObstacle::NoProvider, nobody_left: true })
                 }

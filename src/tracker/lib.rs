@@ -15,9 +15,11 @@
 //! with the state and with IPFS, and flush them.
 
 mod damage;
+pub mod fingerprints;
 mod flushing;
 mod history;
 mod intents;
+mod lost_copies;
 pub mod plan;
 mod presence;
 mod progress;

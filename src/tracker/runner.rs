@@ -14,6 +14,7 @@ use super::damage::{self, UnreportedDamage};
 use super::flushing::{self, RecordFlush, StagedJobs};
 use super::history::Continuity;
 use super::intents::Intents;
+use super::lost_copies::LostCopies;
 use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
 use super::presence::{NodePresence, Outage};
 use super::progress::ProgressTable;
@@ -38,6 +39,7 @@ use pinfold_state::store::{StateStore, Table, WriteBatch};
 use pinfold_state::tree::{Lookup as _, StoredCid, Tree};
 use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::Arc;
@@ -71,6 +73,8 @@ pub struct LogFeed {
     pub events: async_channel::Receiver<Event>,
     /// Its last entry when the peer started.
     pub log_end: Applied,
+    /// The folder of the log, where the tracker lists its lost copies. `None` for a log in memory.
+    pub folder: Option<PathBuf>,
 }
 
 /// The running tracker; clone is cheap.
@@ -103,6 +107,7 @@ pub(super) struct Inner {
     /// Notified when a pin fails for lack of space.
     out_of_space: Notify,
     pub(super) intents: Intents,
+    pub(super) lost_copies: LostCopies,
     pub(super) continuity: Continuity,
     pub(super) log_end: Applied,
     pub(super) staged_pins: StagedJobs,
@@ -131,10 +136,11 @@ impl Tracker {
         cluster: ClusterConfig,
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
-        LogFeed { events, log_end }: LogFeed,
+        LogFeed { events, log_end, folder }: LogFeed,
         workers: &Workers,
     ) -> Tracker {
-        let (tracker, woken, changed) = Tracker::without_tasks(me, config, cluster, ipfs, store, log_end);
+        let (tracker, woken, changed) =
+            Tracker::without_tasks(me, config, cluster, ipfs, store, log_end, folder);
         let inner = &tracker.inner;
         let follow = runtime::spawn(follow(inner.clone(), events));
         let dispatch = runtime::spawn(dispatch(inner.clone(), woken));
@@ -156,7 +162,7 @@ impl Tracker {
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
     ) -> Tracker {
-        Tracker::without_tasks(me, config, cluster, ipfs, store, Applied::default()).0
+        Tracker::without_tasks(me, config, cluster, ipfs, store, Applied::default(), None).0
     }
 
     /// Creates a tracker without starting its tasks. Also returns their wake-up channels.
@@ -167,6 +173,7 @@ impl Tracker {
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
         log_end: Applied,
+        folder: Option<PathBuf>,
     ) -> (Tracker, async_channel::Receiver<()>, async_channel::Receiver<()>) {
         let (wake, woken) = async_channel::bounded(1);
         let (dirty, changed) = async_channel::bounded(1);
@@ -176,6 +183,7 @@ impl Tracker {
             queued: config.max_pin_queue_size as usize,
         };
         let inner = Arc::new(Inner {
+            lost_copies: LostCopies::new(folder.map(|folder| folder.join("lost-copies"))),
             continuity: Continuity::new(&*store),
             me,
             queue: Arc::new(Mutex::new(JobQueue::new(limits))),
@@ -863,7 +871,22 @@ async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pen
     if inner.is_wanted(&job.key)? {
         return Ok((FinishedJob::Obsolete, None));
     }
+    if is_copy_lost(inner, job).await? {
+        let (inner, key) = (inner.clone(), job.key.clone());
+        // A full disk must not keep a pin from going.
+        report(runtime::unblock(move || inner.lost_copies.add(&key)).await);
+    }
     Ok((FinishedJob::Unpinned, inner.ipfs.stage_unpin(&job.cid()?).await?))
+}
+
+/// Whether the cluster still keeps a pin that this peer once had whole, and no longer has.
+async fn is_copy_lost(inner: &Inner, job: &Job) -> Result<bool> {
+    let Some((_, record)) = inner.pin(&job.key)?.zip(inner.record(&job.key)?) else { return Ok(false) };
+    if !record.is_held() {
+        return Ok(record.may_have_had());
+    }
+    let state = runtime::timeout(LOOKUP_TIMEOUT, "IPFS", inner.ipfs.pin_state(&job.cid()?)).await;
+    Ok(!state.is_ok_and(|state| record.agrees(state)))
 }
 
 impl Job {

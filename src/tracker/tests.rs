@@ -72,7 +72,7 @@ fn start(
         cluster(),
         Arc::new(ipfs.clone()),
         store,
-        LogFeed { events, log_end },
+        LogFeed { events, log_end, folder: None },
         workers,
     );
     (tracker, sender)

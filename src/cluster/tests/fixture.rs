@@ -55,7 +55,7 @@ impl Fixture {
             ClusterConfig::default(),
             Arc::new(ipfs.clone()),
             state.clone(),
-            LogFeed { events: consensus.events(), log_end: state.applied() },
+            LogFeed { events: consensus.events(), log_end: state.applied(), folder: None },
             &workers,
         );
         let cluster = Cluster::start(ClusterParts {

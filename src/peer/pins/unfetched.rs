@@ -133,7 +133,7 @@ fn pin_without_files(local: &LocalPeer, cid: &Cid) -> Option<Pin> {
 #[serde(rename_all = "snake_case")]
 pub enum PinPast {
     NeverFetched,
-    /// A board that is off, has left or no longer holds the pin may have had its content.
+    /// A board that is off or has left may have had its content.
     NeverOnTheseBoards,
     #[serde(other)]
     Unknown,
@@ -158,12 +158,10 @@ impl UnfetchedCheck {
             !StateMachine::has_removed_any(&*local.state)? && local.ancestors()?.is_empty();
         let judge = move |(place, cid): (usize, Cid)| {
             let histories: Option<Vec<_>> = answers.iter().map(|all| *all.get(place)?).collect();
-            let Some((pin, histories)) = pin_without_files(&local, &cid).zip(histories) else {
+            let Some(histories) = pin_without_files(&local, &cid).and(histories) else {
                 return PinPast::Unknown;
             };
-            // A board forgets a pin that failover has taken from it.
-            let all_remember = nobody_ever_left && boards.iter().all(|board| pin.is_allocated_to(board));
-            if !is_any_off && (all_remember || proven_obstacle(histories).is_some()) {
+            if !is_any_off && (nobody_ever_left || proven_obstacle(histories).is_some()) {
                 PinPast::NeverFetched
             } else {
                 PinPast::NeverOnTheseBoards

@@ -122,10 +122,8 @@ impl PlacementService {
 
     async fn are_stored(&self, cids: Vec<Cid>) -> Result<Vec<bool>> {
         if let Some(node) = self.local.ipfs.embedded() {
-            return runtime::unblock(move || {
-                cids.iter().map(|cid| Ok(node.blocks().size(cid)?.is_some())).collect()
-            })
-            .await;
+            return runtime::unblock(move || cids.iter().map(|cid| node.blocks().has_intact(cid)).collect())
+                .await;
         }
         let mut answers = Vec::new();
         for cid in cids {

@@ -6,11 +6,9 @@
 //! | `scrub` | verifying this board's blocks |
 //! | `copies`, `holders`, `blocks` | counting the copies of a pin; asking who really has it |
 //! | `leftovers` | what this board still holds for an earlier membership |
-//! | `fingerprints` | sets of pins in a file |
 
 pub mod blocks;
 pub mod copies;
-mod fingerprints;
 mod holders;
 pub mod leftovers;
 pub mod repin;

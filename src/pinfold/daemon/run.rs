@@ -323,7 +323,11 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
             intervals,
             ipfs.clone(),
             state.clone(),
-            LogFeed { events: consensus.events(), log_end },
+            LogFeed {
+                events: consensus.events(),
+                log_end,
+                folder: Some(config.resolve(&folder, &config.consensus.data_folder)),
+            },
             &workers,
         )
     };

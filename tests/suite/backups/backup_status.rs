@@ -157,8 +157,10 @@ fn a_pin_whose_only_holder_returns_with_an_empty_store_is_lost_and_not_dead() {
     cluster.peers[0].wait_status(cid, "pin_error", 1);
     fs::remove_dir_all(cluster.peers[2].folder.join("ipfs")).unwrap();
     cluster.peers[2].start(&["daemon"]);
-    cluster.peers[2].does(&["ipfs", "gc", "--local"]);
-    cluster.peers[2].refuses(&["backup", "--content", &folder], "not in the backup");
+    crate::support::files::becomes(true, || cluster.peers[2].folder.join("raft/lost-copies").exists());
+    cluster.peers[0].does(&["pin", "add", "--no-status", "-r", "3", cid]);
+    cluster.peers[0].wait_status(cid, "pin_error", 3);
+    cluster.peers[0].refuses(&["backup", "--content", &folder], "not in the backup");
 }
 
 #[test]

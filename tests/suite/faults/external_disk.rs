@@ -224,6 +224,9 @@ fn a_read_only_disk_is_reported_and_its_damaged_copy_does_not_count() {
     assert!(!on.peer.ctl(&["--timeout=1", "cat", &cid]).status.success());
     on.peer.wait_status(&cid, "pin_error", 1);
     assert!(on.peer.does(&["ls", "--lost"]).contains("file"));
+    let folder = tempfile::tempdir().unwrap();
+    on.peer
+        .refuses(&["--timeout=60", "backup", "--content", folder.path().to_str().unwrap()], "affected file");
 }
 
 #[test]

@@ -442,6 +442,11 @@ impl BlockStore {
         self.shared.find(cid.hash())
     }
 
+    /// Reads the block only if it was found damaged, and could not be taken out of the index.
+    pub fn has_intact(&self, cid: &Cid) -> Result<bool> {
+        Ok(self.size(cid)?.is_some() && (!self.losses().is_unlisted(cid.hash()) || self.verify(cid).is_ok()))
+    }
+
     /// Length of a block without reading it.
     pub fn size(&self, cid: &Cid) -> Result<Option<u64>> {
         if let Some(content) = hash::inline_content(cid) {

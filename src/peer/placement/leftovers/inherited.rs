@@ -2,7 +2,6 @@
 //! rather than never known.
 
 use super::PAGE;
-use crate::placement::fingerprints::{Fingerprint, FingerprintFile};
 use crate::placement::PlacementService;
 use crate::rpc::Handlers;
 use crate::PEER_TIMEOUT;
@@ -12,6 +11,7 @@ use pinfold_base::error::{Context as _, Result};
 use pinfold_base::runtime;
 use pinfold_net::rpc::Method;
 use pinfold_state::store::{StateStore, Table};
+use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use pinfold_tracker::TableReader;
 use std::collections::HashSet;
 use std::path::Path;

@@ -18,7 +18,6 @@ pub use inherited::record_inherited_pins;
 pub use list::{FormerCluster, LeftoverList};
 pub use report::{BoardLeftovers, Leftover};
 
-use super::fingerprints::{Fingerprint, FingerprintSet};
 use super::repin::CollectionGuard;
 use super::PlacementService;
 use crate::rpc::Handlers;
@@ -33,6 +32,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::{IpfsPin, WantedRoot, WantedWhere};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::PinMode;
+use pinfold_tracker::fingerprints::{Fingerprint, FingerprintSet};
 use report::Undecided;
 use std::collections::HashSet;
 use std::hash::RandomState;

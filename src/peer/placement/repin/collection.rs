@@ -7,7 +7,6 @@
 
 use super::pass::{MovablePin, PAGE, REPLY_TIMEOUT};
 use super::verifier::VerifyRequest;
-use crate::placement::fingerprints::FingerprintSet;
 use crate::placement::PlacementService;
 use crate::rpc::{cid_of, Handlers};
 use async_trait::async_trait;
@@ -23,6 +22,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::RootSource;
 use pinfold_ipfs::{ReleaseGuard, WantedRoot, WantedWhere};
 use pinfold_net::rpc::Method;
+use pinfold_tracker::fingerprints::FingerprintSet;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;

@@ -5,7 +5,6 @@
 
 use super::pass::{PAGE, REPLY_TIMEOUT};
 use super::verifier::VerifyRequest;
-use crate::placement::fingerprints::{Fingerprint, FingerprintFile, FingerprintSet};
 use crate::placement::PlacementService;
 use crate::rpc::Handlers;
 use cid::Cid;
@@ -14,6 +13,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_net::rpc::Method;
+use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile, FingerprintSet};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 

@@ -1,5 +1,4 @@
-//! A set of keys in a file, at eight bytes each. Losing some or all of it is harmless to its users: content
-//! then stays.
+//! A set of keys in a file, at eight bytes each. Losing some or all of it costs no content.
 
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::lookup;
@@ -14,19 +13,19 @@ use std::path::PathBuf;
 const FORMAT: u8 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Fingerprint([u8; 8]);
+pub struct Fingerprint([u8; 8]);
 
 impl Fingerprint {
-    pub(crate) fn of(key: &[u8]) -> Self {
+    pub fn of(key: &[u8]) -> Self {
         let hash = Sha256::new().chain_update([FORMAT]).chain_update(key).finalize();
         Fingerprint(std::array::from_fn(|n| hash[n]))
     }
 }
 
-pub(crate) struct FingerprintSet(Vec<Fingerprint>);
+pub struct FingerprintSet(Vec<Fingerprint>);
 
 impl FingerprintSet {
-    pub(crate) fn contains(&self, key: &Fingerprint) -> bool {
+    pub fn contains(&self, key: &Fingerprint) -> bool {
         self.0.binary_search(key).is_ok()
     }
 }
@@ -41,15 +40,15 @@ impl FromIterator<Fingerprint> for FingerprintSet {
 
 /// All calls block.
 #[derive(Clone)]
-pub(crate) struct FingerprintFile(pub(crate) PathBuf);
+pub struct FingerprintFile(pub PathBuf);
 
 impl FingerprintFile {
-    pub(crate) fn count(&self) -> Result<u64> {
+    pub fn count(&self) -> Result<u64> {
         Ok(lookup::metadata(&self.0)?.map_or(0, |file| file.len() / size_of::<Fingerprint>() as u64))
     }
 
     /// Overwrites a torn last entry. Returns the file, for a caller that wants it flushed.
-    pub(crate) fn append(&self, keys: &[Fingerprint]) -> Result<File> {
+    pub fn append(&self, keys: &[Fingerprint]) -> Result<File> {
         let bytes = Vec::from_iter(keys.iter().flat_map(|key| key.0));
         let end = self.count()? * size_of::<Fingerprint>() as u64;
         let opened = File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.0);
@@ -57,7 +56,7 @@ impl FingerprintFile {
         written.context(format!("writing {}", self.0.display()))
     }
 
-    pub(crate) fn read(&self) -> Result<Vec<Fingerprint>> {
+    pub fn read(&self) -> Result<Vec<Fingerprint>> {
         let count = self.count()?;
         if count == 0 {
             return Ok(Vec::new());
@@ -72,7 +71,7 @@ impl FingerprintFile {
     }
 
     /// Looks up each key by binary search. The file must have been written in sorted order.
-    pub(crate) fn search_sorted(&self, keys: impl Iterator<Item = Fingerprint>) -> Vec<bool> {
+    pub fn search_sorted(&self, keys: impl Iterator<Item = Fingerprint>) -> Vec<bool> {
         let (file, count) = (File::open(&self.0).ok(), self.count().unwrap_or(0));
         let find = |key: Fingerprint| {
             let (mut range, mut entry) = (0..count, [0; 8]);
@@ -90,7 +89,7 @@ impl FingerprintFile {
         keys.map(|key| find(key).is_some()).collect()
     }
 
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         let _ = std::fs::remove_file(&self.0);
     }
 }
