@@ -22,9 +22,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from public import BOARD, KUBO, Internet, Node, wait_for
-
 from cluster import PEERS, ROOT, memory
+from public import BOARD, KUBO, Internet, Node, wait_for
 
 FRESH_KUBO: Node = ("web", 5001)
 FETCHING_KUBO: Node = ("web", 5002)

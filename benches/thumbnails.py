@@ -15,11 +15,10 @@ import tempfile
 import urllib.request
 from pathlib import Path
 
+from cluster import PINFOLD, Pinfold
 from listing import FLAGS
 from page import DRIVER_PORT, SHOWN, drive
 from PIL import Image, ImageChops
-
-from cluster import PINFOLD, Pinfold
 
 RUNS = 7
 # More than a screen shows. The others are copies, which the page must list but never decodes.

@@ -23,9 +23,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import fleet
-
 import cluster
+import fleet
 import ipfs
 
 MIB = 1 << 20
