@@ -4,7 +4,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `switch` | joining and leaving the network |
-//! | `catalogue` | keeps the [`PublicNode`] in step with the state |
+//! | `catalogue` | keeps the public node in step with the state |
 //! | `moving_in`, `pinning_service` | taking over the pins of a pinning service; listing them |
 //! | `report` | what is shared and announced, for people |
 //! | `keys`, `follow` | publishing names; pins that follow one |
