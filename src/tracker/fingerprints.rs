@@ -1,5 +1,6 @@
 //! A set of keys in a file, at eight bytes each. Losing some or all of it costs no content.
 
+use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::lookup;
 use sha2::{Digest as _, Sha256};
@@ -22,19 +23,19 @@ impl Fingerprint {
     }
 }
 
-pub struct FingerprintSet(Vec<Fingerprint>);
+pub struct SortedFingerprints(Vec<Fingerprint>);
 
-impl FingerprintSet {
+impl SortedFingerprints {
     pub fn contains(&self, key: &Fingerprint) -> bool {
         self.0.binary_search(key).is_ok()
     }
 }
 
-impl FromIterator<Fingerprint> for FingerprintSet {
+impl FromIterator<Fingerprint> for SortedFingerprints {
     fn from_iter<I: IntoIterator<Item = Fingerprint>>(keys: I) -> Self {
         let mut keys = Vec::from_iter(keys);
         keys.sort_unstable();
-        FingerprintSet(keys)
+        SortedFingerprints(keys)
     }
 }
 
@@ -56,18 +57,32 @@ impl FingerprintFile {
         written.context(format!("writing {}", self.0.display()))
     }
 
+    pub fn append_durably(&self, keys: &[Fingerprint]) -> Result<()> {
+        if self.count()? == 0 {
+            return self.replace(keys);
+        }
+        self.append(keys)?.sync_data().context(format!("flushing {}", self.0.display()))
+    }
+
+    pub fn replace(&self, keys: &[Fingerprint]) -> Result<()> {
+        write_private(&self.0, &Vec::from_iter(keys.iter().flat_map(|key| key.0)))
+    }
+
     pub fn read(&self) -> Result<Vec<Fingerprint>> {
+        let mut keys = Vec::new();
+        self.for_each(|key| keys.push(key)).map(|()| keys)
+    }
+
+    pub fn for_each(&self, mut visit: impl FnMut(Fingerprint)) -> Result<()> {
         let count = self.count()?;
         if count == 0 {
-            return Ok(Vec::new());
+            return Ok(());
         }
-        let keys = File::open(&self.0).map(BufReader::new).and_then(|mut file| {
+        let read = File::open(&self.0).map(BufReader::new).and_then(|mut file| {
             let mut key = [0; 8];
-            (0..count)
-                .map(|_| file.read_exact(&mut key).map(|()| Fingerprint(key)))
-                .collect::<std::io::Result<_>>()
+            (0..count).try_for_each(|_| file.read_exact(&mut key).map(|()| visit(Fingerprint(key))))
         });
-        keys.context(format!("reading {}", self.0.display()))
+        read.context(format!("reading {}", self.0.display()))
     }
 
     /// Looks up each key by binary search. The file must have been written in sorted order.
@@ -104,7 +119,7 @@ mod tests {
         let file = FingerprintFile(folder.path().join("keys"));
         let keys = || (0..50).map(|n| Fingerprint::of(&[n]));
         assert_eq!(file.search_sorted(keys()), [false; 50]);
-        file.append(&FingerprintSet::from_iter(keys().step_by(2)).0).unwrap();
+        file.append(&SortedFingerprints::from_iter(keys().step_by(2)).0).unwrap();
         assert_eq!(file.search_sorted(keys()), [true, false].repeat(25));
     }
 
@@ -115,7 +130,7 @@ mod tests {
         let keys = [b"a", b"b", b"c"].map(|key| Fingerprint::of(key));
         file.append(&keys[..2]).unwrap().set_len(11).unwrap();
         file.append(&keys[2..]).unwrap();
-        let set = FingerprintSet::from_iter(file.read().unwrap());
+        let set = SortedFingerprints::from_iter(file.read().unwrap());
         assert_eq!(keys.map(|key| set.contains(&key)), [true, false, true]);
     }
 }

@@ -72,7 +72,8 @@ pub(super) async fn flush_staged(inner: Arc<Inner>, op: Op) {
             if flushed.is_ok() {
                 flushed = receipt.flush().await;
             }
-            report(conclude(&inner, &job, flushed.clone().map(|()| done)));
+            let listed = if op == Op::Unpin { inner.lost_copies.flush(&job.key).await } else { Ok(()) };
+            report(conclude(&inner, &job, flushed.clone().and(listed).map(|()| done)));
             smol::future::yield_now().await;
         }
         inner.wake();

@@ -7,7 +7,6 @@
 //! old content look new to other peers. Content without a note may have been here. The note is part of the
 //! error text, so that earlier releases can still read the record.
 
-use super::fingerprints::Fingerprint;
 use super::plan::{AttemptOutcome, TrackerRecord};
 use super::runner::{Inner, Tracker};
 use parking_lot::Mutex;
@@ -117,10 +116,8 @@ impl TrackerRecord {
         self.error.rsplit_once(NOTE).map_or(&self.error, |(message, _)| message)
     }
 
-    /// After a failed unpin, the record no longer tells.
     pub(super) fn may_have_had(&self) -> bool {
-        !matches!(self.achieved, AttemptOutcome::Intended | AttemptOutcome::UnpinFailed)
-            && self.note().is_none()
+        self.achieved != AttemptOutcome::Intended && self.note().is_none()
     }
 
     fn note(&self) -> Option<&str> {
@@ -160,10 +157,9 @@ impl Tracker {
         let was_never_here = |record: TrackerRecord| {
             record.note().is_some() && FetchObstacle::of(record.message()) != FetchObstacle::Other
         };
-        let lost = inner.lost_copies.load()?;
-        let so_far = |(history, key): (FetchHistory, &Vec<u8>)| {
+        let so_far = |(history, key): (Option<FetchHistory>, &Vec<u8>)| {
+            let Some(history) = history else { return Ok(None) };
             Ok(match history {
-                _ if lost.contains(&Fingerprint::of(key)) => None,
                 FetchHistory::Untried if inner.pin(key)?.is_some_and(is_followed) => {
                     Some(FetchHistory::NeverHad { obstacle: FetchObstacle::NoProvider, nobody_left: true })
                 }
@@ -171,11 +167,16 @@ impl Tracker {
                 _ => inner.record(key)?.is_some_and(was_never_here).then_some(history),
             })
         };
-        self.fetch_histories(keys)?.into_iter().zip(keys).map(so_far).collect()
+        self.histories_unless_lost(keys)?.into_iter().zip(keys).map(so_far).collect()
     }
 
     /// Uses only the records, without asking the node. Blocking.
     pub fn fetch_histories(&self, keys: &[Vec<u8>]) -> Result<Vec<FetchHistory>> {
+        let histories = self.histories_unless_lost(keys)?.into_iter();
+        Ok(histories.map(|history| history.unwrap_or(FetchHistory::MayHaveHad)).collect())
+    }
+
+    fn histories_unless_lost(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<FetchHistory>>> {
         let inner = &self.inner;
         let members = member_tags(&*inner.store);
         let history = |key: &Vec<u8>| {
@@ -192,6 +193,9 @@ impl Tracker {
             };
             Ok(FetchHistory::NeverHad { obstacle, nobody_left })
         };
-        keys.iter().map(history).collect()
+        let histories: Vec<FetchHistory> = keys.iter().map(history).collect::<Result<_>>()?;
+        // In this order: a pin is listed before its record goes.
+        let lost = inner.lost_copies.among(keys)?;
+        Ok(histories.into_iter().zip(lost).map(|(history, is_lost)| (!is_lost).then_some(history)).collect())
     }
 }

@@ -1,33 +1,99 @@
 //! The pins whose copies on this peer were already lost when failover took them away.
 //!
 //! A pin's record goes with its allocation. Without this list, no board would then know that the cluster ever
-//! had the content, and a backup would take it for a pin that was never fetched.
+//! had the content, and a backup would take it for a pin that was never fetched. So the record stays until
+//! the pin is listed durably.
 
-use crate::fingerprints::{Fingerprint, FingerprintFile, FingerprintSet};
+use crate::fingerprints::{Fingerprint, FingerprintFile, SortedFingerprints};
+use crate::rows::TableReader;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_state::store::{StateStore, Table};
+use std::collections::HashSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-/// Eight bytes each.
-const MAX_LISTED: u64 = 1_000_000;
+/// A shorter file is not worth pruning.
+const MIN_PRUNED: u64 = 512;
 
-/// All calls block.
-pub(super) struct LostCopies(Mutex<Option<FingerprintFile>>);
+pub(super) struct LostCopies {
+    file: Mutex<Option<FingerprintFile>>,
+    /// These share one flush, because a replaced disk adds all of its pins at once.
+    unsaved: Mutex<HashSet<Fingerprint>>,
+    store: Arc<dyn StateStore>,
+}
 
 impl LostCopies {
-    pub(super) fn new(file: Option<PathBuf>) -> LostCopies {
-        LostCopies(Mutex::new(file.map(FingerprintFile)))
+    pub(super) fn new(file: Option<PathBuf>, store: Arc<dyn StateStore>) -> Arc<LostCopies> {
+        Arc::new(LostCopies { file: Mutex::new(file.map(FingerprintFile)), unsaved: Mutex::default(), store })
     }
 
-    /// Does not flush, because a replaced disk adds all of its pins at once.
-    pub(super) fn add(&self, key: &[u8]) -> Result<()> {
-        match &*self.0.lock() {
-            Some(file) if file.count()? < MAX_LISTED => file.append(&[Fingerprint::of(key)]).map(drop),
-            _ => Ok(()),
+    pub(super) fn add(&self, key: &[u8]) {
+        self.unsaved.lock().insert(Fingerprint::of(key));
+    }
+
+    /// Returns once `key` is durable, if it was added.
+    pub(super) async fn flush(self: &Arc<Self>, key: &[u8]) -> Result<()> {
+        if !self.unsaved.lock().contains(&Fingerprint::of(key)) {
+            return Ok(());
         }
+        let list = self.clone();
+        runtime::unblock(move || list.save()).await
     }
 
-    pub(super) fn load(&self) -> Result<FingerprintSet> {
-        self.0.lock().as_ref().map_or(Ok(Vec::new()), FingerprintFile::read).map(FingerprintSet::from_iter)
+    fn save(&self) -> Result<()> {
+        let (file, added) = (self.file.lock(), self.unsaved.lock().clone());
+        if let Some(file) = &*file {
+            if file.count()? > MIN_PRUNED.max(2 * self.store.count(Table::Pins)) {
+                self.drop_unpinned(file)?;
+            }
+            file.append_durably(&Vec::from_iter(added.iter().copied()))?;
+        }
+        self.unsaved.lock().retain(|key| !added.contains(key));
+        Ok(())
+    }
+
+    fn drop_unpinned(&self, file: &FingerprintFile) -> Result<()> {
+        let (listed, mut kept) = (SortedFingerprints::from_iter(file.read()?), Vec::new());
+        let mut pins = TableReader::new(self.store.clone(), Table::Pins);
+        while let Some((key, _)) = pins.next_row()? {
+            kept.extend(Some(Fingerprint::of(&key)).filter(|key| listed.contains(key)));
+        }
+        file.replace(&kept)
+    }
+
+    /// Whether each of these pins is listed. Blocking.
+    pub(super) fn among(&self, keys: &[Vec<u8>]) -> Result<Vec<bool>> {
+        let asked = Vec::from_iter(keys.iter().map(|key| Fingerprint::of(key)));
+        let mut unlisted: HashSet<Fingerprint> = asked.iter().copied().collect();
+        if let Some(file) = &*self.file.lock() {
+            file.for_each(|key| _ = unlisted.remove(&key))?;
+        }
+        Ok(asked.iter().map(|key| !unlisted.contains(key)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_state::store::memory::MemoryState;
+    use pinfold_state::store::WriteBatch;
+
+    #[test]
+    fn a_failed_write_is_repeated_and_only_unpinned_entries_are_pruned() {
+        let (root, store) = (tempfile::tempdir().unwrap(), Arc::new(MemoryState::default()));
+        let (folder, keys) =
+            (root.path().join("raft"), Vec::from_iter((0..600u16).map(|n| n.to_be_bytes().to_vec())));
+        store.write(WriteBatch::new(vec![(Table::Pins, keys[1].clone(), Some(vec![0]))], None)).unwrap();
+        let list = LostCopies::new(Some(folder.join("lost")), store);
+        keys[1..].iter().for_each(|key| list.add(key));
+        assert!(smol::block_on(list.flush(&keys[1])).is_err());
+        std::fs::create_dir(folder).unwrap();
+        smol::block_on(list.flush(&keys[1])).unwrap();
+        assert_eq!(list.among(&keys[..3]).unwrap(), [false, true, true]);
+        list.add(&keys[0]);
+        smol::block_on(list.flush(&keys[0])).unwrap();
+        assert_eq!(list.among(&keys[..3]).unwrap(), [true, true, false]);
     }
 }

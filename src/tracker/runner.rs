@@ -107,7 +107,7 @@ pub(super) struct Inner {
     /// Notified when a pin fails for lack of space.
     out_of_space: Notify,
     pub(super) intents: Intents,
-    pub(super) lost_copies: LostCopies,
+    pub(super) lost_copies: Arc<LostCopies>,
     pub(super) continuity: Continuity,
     pub(super) log_end: Applied,
     pub(super) staged_pins: StagedJobs,
@@ -183,7 +183,7 @@ impl Tracker {
             queued: config.max_pin_queue_size as usize,
         };
         let inner = Arc::new(Inner {
-            lost_copies: LostCopies::new(folder.map(|folder| folder.join("lost-copies"))),
+            lost_copies: LostCopies::new(folder.map(|folder| folder.join("lost-copies")), store.clone()),
             continuity: Continuity::new(&*store),
             me,
             queue: Arc::new(Mutex::new(JobQueue::new(limits))),
@@ -449,6 +449,10 @@ impl Inner {
             Correction::Held(mode) => {
                 self.queue.lock().forget_retry(key);
                 self.put_record(key, Some(&TrackerRecord::pinned(mode, now)))?;
+            }
+            // Only the unpin's retry lists a lost copy.
+            Correction::Gone if pin.is_some() && record.is_some_and(|record| record.may_have_had()) => {
+                return Ok(false)
             }
             Correction::Gone => {
                 self.queue.lock().forget_retry(key);
@@ -747,6 +751,9 @@ async fn run(inner: Arc<Inner>, job: Job) {
             result = Ok(done);
         }
     }
+    if job.op == Op::Unpin {
+        result = inner.lost_copies.flush(&job.key).await.and(result);
+    }
     let obsolete = matches!(result, Ok(FinishedJob::Obsolete));
     report(conclude(&inner, &job, result));
     forget_task(&inner, &job);
@@ -872,9 +879,7 @@ async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pen
         return Ok((FinishedJob::Obsolete, None));
     }
     if is_copy_lost(inner, job).await? {
-        let (inner, key) = (inner.clone(), job.key.clone());
-        // A full disk must not keep a pin from going.
-        report(runtime::unblock(move || inner.lost_copies.add(&key)).await);
+        inner.lost_copies.add(&job.key);
     }
     Ok((FinishedJob::Unpinned, inner.ipfs.stage_unpin(&job.cid()?).await?))
 }
@@ -982,7 +987,7 @@ pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<FinishedJob>) ->
             }
             log::warn!(target: "pintracker", "{}: attempt {} failed: {error}", name(&job.key), job.attempt);
             let mut record = TrackerRecord::failed(achieved, Timestamp::now(), job.attempt, error.message());
-            if achieved == AttemptOutcome::PinFailed {
+            if achieved != AttemptOutcome::Damaged {
                 record.error.extend(inner.failure_note(&job.key));
             }
             inner.put_record(&job.key, Some(&record))

@@ -161,6 +161,7 @@ fn a_pin_whose_only_holder_returns_with_an_empty_store_is_lost_and_not_dead() {
     cluster.peers[0].does(&["pin", "add", "--no-status", "-r", "3", cid]);
     cluster.peers[0].wait_status(cid, "pin_error", 3);
     cluster.peers[0].refuses(&["backup", "--content", &folder], "not in the backup");
+    assert!(cluster.peers[0].does(&["ls", "--lost"]).contains(cid));
 }
 
 #[test]

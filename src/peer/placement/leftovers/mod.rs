@@ -32,7 +32,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::{IpfsPin, WantedRoot, WantedWhere};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::PinMode;
-use pinfold_tracker::fingerprints::{Fingerprint, FingerprintSet};
+use pinfold_tracker::fingerprints::{Fingerprint, SortedFingerprints};
 use report::Undecided;
 use std::collections::HashSet;
 use std::hash::RandomState;
@@ -150,7 +150,7 @@ impl PlacementService {
         let _lock = self.leftovers.list_lock.lock().await;
         let list = self.leftovers.list.clone();
         let listed = runtime::unblock(move || {
-            list.read()?.map(|pin| Ok(fingerprint(&pin?.cid))).collect::<Result<FingerprintSet>>()
+            list.read()?.map(|pin| Ok(fingerprint(&pin?.cid))).collect::<Result<SortedFingerprints>>()
         });
         let listed = Arc::new(listed.await?);
         let mut pages = self.local.ipfs.list_pins().await?.chunks(PAGE);

@@ -22,7 +22,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::RootSource;
 use pinfold_ipfs::{ReleaseGuard, WantedRoot, WantedWhere};
 use pinfold_net::rpc::Method;
-use pinfold_tracker::fingerprints::FingerprintSet;
+use pinfold_tracker::fingerprints::SortedFingerprints;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ impl Worker for SurplusVerifier {
 
 pub(crate) struct CollectionGuard {
     service: Arc<PlacementService>,
-    released: Option<FingerprintSet>,
+    released: Option<SortedFingerprints>,
     /// How much longer the collection may wait for verifications.
     wait_budget: Duration,
     /// Whether a later collection will ask about some of the same pins.

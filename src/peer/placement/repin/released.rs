@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_net::rpc::Method;
-use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile, FingerprintSet};
+use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile, SortedFingerprints};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -58,13 +58,13 @@ impl ReleaseLog {
         .await
     }
 
-    pub(super) async fn load(&self) -> FingerprintSet {
+    pub(super) async fn load(&self) -> SortedFingerprints {
         let file = self.file.lock().await.clone();
         // A release that is not known only keeps a copy for longer.
-        runtime::unblock(move || FingerprintSet::from_iter(file.read().unwrap_or_default())).await
+        runtime::unblock(move || SortedFingerprints::from_iter(file.read().unwrap_or_default())).await
     }
 
-    pub(super) fn contains(&self, loaded: &FingerprintSet, cid: &Cid, holder: &PeerId) -> bool {
+    pub(super) fn contains(&self, loaded: &SortedFingerprints, cid: &Cid, holder: &PeerId) -> bool {
         let key = Fingerprint::of(&release_key(cid, holder));
         loaded.contains(&key) || self.recent.lock().contains(&key)
     }
