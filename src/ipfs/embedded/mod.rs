@@ -16,6 +16,7 @@
 
 pub mod bitswap;
 pub mod blocks;
+mod dag_fetch;
 mod fetch_window;
 mod gc;
 pub mod local;

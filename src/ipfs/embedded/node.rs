@@ -4,7 +4,6 @@
 //! Tests run this code with an in-memory exchange; [`super::EmbeddedNode`] uses Bitswap.
 
 use super::blocks::{BlockStore, Durability, Lease, LeaseId};
-use super::fetch_window::FetchWindow;
 use super::pins::PinTable;
 use super::public_source::{FallbackSession, FetchPurpose, PublicSourceSlot};
 use super::shortcuts::CollectionBarrier;
@@ -20,21 +19,16 @@ use crate::{Block, IpfsPin, PinProgress, WantedContent};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
-use futures::future::{self, BoxFuture, Either};
 use futures::stream::{self, BoxStream, StreamExt};
-use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::PinMode;
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// No more blocks are requested while this many bytes are waiting to be written.
-const MAX_UNWRITTEN_BYTES: usize = 16 << 20;
 /// Pins read at once for a listing.
 const PIN_PAGE: usize = 1_000;
 /// Removed CIDs that are buffered for the consumer of a collection's stream.
@@ -131,7 +125,7 @@ pub(super) struct Node {
     /// Notified when no block is lost any more.
     pub(super) all_repaired: Arc<Notify>,
     /// A pin or read fails after this long without progress.
-    timeout: Duration,
+    pub(super) timeout: Duration,
     /// The content that the cluster keeps; `None` until [`Node::set_wanted_content`] is called.
     wanted: Arc<RwLock<Option<Arc<dyn WantedContent>>>>,
     /// Ensures that only one collection runs at a time.
@@ -353,121 +347,14 @@ impl Node {
         Ok(())
     }
 
-    /// Fetches a whole DAG. Stored blocks are walked on a blocking thread. Missing ones are requested
-    /// through a [`FetchWindow`], and their links are followed as they arrive. Fetching overlaps with
-    /// writing. Returns whether the walk skipped any blocks.
-    async fn fetch_all(
-        &self,
-        session: &FallbackSession,
-        root: Cid,
-        mut walk: DagWalk,
-        lease: LeaseId,
-        progress: &PinProgress,
-    ) -> Result<bool> {
-        walk.begin(root);
-        let mut window = FetchWindow::new(session, &*self.exchange, self.timeout);
-        let mut arrived: Vec<(Cid, Bytes)> = Vec::new();
-        let mut writing: Option<BoxFuture<'_, Result<()>>> = None;
-        let first_files = || self.wanted().map(|wanted| (wanted, None));
-        let (mut next_files, mut may_have_returned) = (first_files(), false);
-        loop {
-            // Check on every pass: a slow holder learns of the pin before the end of the upload reaches it.
-            if walk.may_skip(&root) {
-                progress(walk.reached().max(1));
-                return Ok(true);
-            }
-            if writing.is_none() && !arrived.is_empty() {
-                writing = Some(self.store_and_notify(lease, std::mem::take(&mut arrived)).boxed());
-            }
-            let unwritten: usize = arrived.iter().map(|(_, block)| block.len()).sum();
-            if !walk.waits() && writing.is_none() && window.begin_next_pass() {
-                walk.restart(root);
-                next_files = first_files();
-            }
-            let began = Instant::now();
-            if walk.waits() && window.free_places() > 0 && unwritten < MAX_UNWRITTEN_BYTES {
-                may_have_returned |= self.store.losses().count() > 0 || self.store.has_unread_parts();
-                let (want, store) = (window.free_places(), self.store.clone());
-                let (walked, missing) = runtime::unblock(move || {
-                    let missing = walk.advance(&store, Some(lease), want);
-                    (walk, missing)
-                })
-                .await;
-                walk = walked;
-                missing?.into_iter().for_each(|cid| window.request(cid));
-                window.discount(began);
-                progress(walk.reached());
-                continue;
-            }
-            if window.review(walk.waits()) {
-                continue;
-            }
-            // The file tree knows the files that a lost folder block has cut off.
-            if let Some((wanted, page)) = next_files.take_if(|_| !walk.waits() && window.may_hide_blocks()) {
-                let tree = wanted.clone();
-                let listed = runtime::unblock(move || tree.files(&root, page)).await?;
-                listed.files.into_iter().for_each(|file| walk.begin(file));
-                next_files = listed.next.map(|page| (wanted, Some(page)));
-                continue;
-            }
-            let next = match &mut writing {
-                None => {
-                    runtime::timeout(
-                        window.pause(walk.waits() || may_have_returned),
-                        "",
-                        window.next().map(Ok),
-                    )
-                    .await
-                }
-                Some(work) => {
-                    let block = match future::select(pin!(window.next()), &mut *work).await {
-                        Either::Left((Some(block), _)) => Some(block),
-                        // No fetch is outstanding, so only the write is left to wait for.
-                        Either::Left((None, work)) => work.await.map(|()| None)?,
-                        Either::Right((written, _)) => written.map(|()| None)?,
-                    };
-                    if block.is_none() {
-                        window.discount(began);
-                        writing = None;
-                        continue;
-                    }
-                    Ok(block)
-                }
-            };
-            let first = arrived.len();
-            match next {
-                Ok(None) => return Ok(walk.has_skipped()),
-                Ok(Some(block)) => arrived.push(block?),
-                Err(_) if std::mem::take(&mut may_have_returned) => {
-                    self.announce_stored(window.requested()).await
-                }
-                Err(_) => match window.overdue() {
-                    Some(missing) => return Err(self.no_provider_error(session, &root, &missing)),
-                    None => continue,
-                },
-            }
-            while let Some(Some(block)) = window.next().now_or_never() {
-                arrived.push(block?);
-            }
-            for (cid, block) in &arrived[first..] {
-                // Record no source for a repair (`Branches`): its content was complete here before.
-                if *cid == root && walk.policy() != ReadPolicy::Branches {
-                    self.sources.record(root, session.root_source());
-                }
-                walk.arrived(cid, block)?;
-            }
-            progress(walk.reached());
-        }
-    }
-
-    async fn store_and_notify(&self, lease: LeaseId, blocks: Vec<(Cid, Bytes)>) -> Result<()> {
+    pub(super) async fn store_and_notify(&self, lease: LeaseId, blocks: Vec<(Cid, Bytes)>) -> Result<()> {
         let cids: Vec<Cid> = blocks.iter().map(|(cid, _)| *cid).collect();
         self.store(lease, blocks, Durability::Written).await?;
         self.exchange.notify(&cids);
         Ok(())
     }
 
-    fn no_provider_error(&self, session: &dyn FetchSession, root: &Cid, missing: &Cid) -> Error {
+    pub(super) fn no_provider_error(&self, session: &dyn FetchSession, root: &Cid, missing: &Cid) -> Error {
         let outside = match session.progress() {
             Some(progress) => format!("On the public network: {progress}"),
             None => "Content on the public network needs `pinfold public` and `pin add --public`".to_owned(),
