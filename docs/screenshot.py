@@ -2,7 +2,7 @@
 """Makes the README's screenshot of the web page, from a peer with drawn photos.
 
 usage: docs/screenshot.py [EXECUTABLE]
-Needs chromedriver and Pillow. The executable is target/release/pinfold by default.
+Needs chromedriver and Pillow. The executable is target/debug/pinfold by default.
 """
 
 import base64
@@ -94,7 +94,7 @@ def start_browser(running: contextlib.ExitStack) -> str:
 
 
 def main() -> None:
-    executable = sys.argv[1] if len(sys.argv) > 1 else str(DOCS.parent / "target/release/pinfold")
+    executable = sys.argv[1] if len(sys.argv) > 1 else str(DOCS.parent / "target/debug/pinfold")
     with tempfile.TemporaryDirectory() as tmp, contextlib.ExitStack() as running:
         photos = Path(tmp, "holiday")
         photos.mkdir()

@@ -11,6 +11,7 @@ pub(crate) fn drop_unknown_problems(overview: &mut Overview, headers: &HeaderMap
             matches!(
                 concern,
                 ProblemKind::Disk
+                    | ProblemKind::Outage
                     | ProblemKind::Clock
                     | ProblemKind::Colocated
                     | ProblemKind::Page

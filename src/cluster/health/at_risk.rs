@@ -31,7 +31,7 @@ pub(crate) fn answers(calls: &Handlers<'_, HealthService>) {
     calls.one(&HAS_FILES, |service, _, (pin, files)| Box::pin(service.has_files(pin, files)));
 }
 
-/// A line of `GET /health/files`: a file, or a pin that keeps no file.
+/// A line of `GET /health/files`: a file, or a pin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileAtRisk {
     /// Empty for a pin.
@@ -69,6 +69,15 @@ struct RiskSearch {
     service: Arc<HealthService>,
     viewer: Viewer,
     below: Option<EntryId>,
+}
+
+/// How far the files of one pin have been listed.
+#[derive(Default)]
+struct PinCursor {
+    after: Option<EntryId>,
+    has_lost_file: bool,
+    /// The path of the first file.
+    example: Option<String>,
 }
 
 impl HealthService {
@@ -143,15 +152,25 @@ impl HealthService {
 }
 
 impl RiskSearch {
-    /// The visible files of a pin with their copies, or the pin itself if it keeps no file.
+    /// The visible files of a pin with their copies. The pin itself is listed if it keeps no file, or is lost
+    /// although all those files are whole.
     fn files_of(self, cid: Cid, copies: CopyCounts) -> BoxStream<'static, Result<FileAtRisk>> {
-        // The state is where the next page of entries begins; `None` after the last.
-        let pages = stream::try_unfold(Some(None), move |next: Option<Option<EntryId>>| {
+        let pages = stream::try_unfold(Some(PinCursor::default()), move |cursor| {
             let search = self.clone();
             async move {
-                let Some(after) = next else { return Ok(None) };
-                let (files, last) = search.page(cid, copies, after).await?;
-                Ok::<_, Error>(Some((stream::iter(files.into_iter().map(Result::Ok)), last.map(Some))))
+                let Some(PinCursor { after, has_lost_file, example }) = cursor else { return Ok(None) };
+                let (mut files, after) = search.page(cid, copies, after).await?;
+                let has_lost_file = has_lost_file || files.iter().any(|file| file.copies == 0);
+                let example = example.or_else(|| {
+                    files.first().filter(|file| file.cid != cid.to_string()).map(|file| file.path.clone())
+                });
+                if let (None, false, 0, Some(path)) = (after, has_lost_file, copies.there, &example) {
+                    let pin = search.service.local.find(&cid)?.and_then(|pin| search.bare_pin(&pin, copies));
+                    let name = format!("another part of the folder that was added with /{path}");
+                    files.extend(pin.map(|pin| FileAtRisk { name, ..pin }));
+                }
+                let next = after.map(|_| PinCursor { after, has_lost_file, example });
+                Ok::<_, Error>(Some((stream::iter(files.into_iter().map(Result::Ok)), next)))
             }
         });
         pages.try_flatten().boxed()

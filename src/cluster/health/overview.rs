@@ -35,6 +35,9 @@ pub enum ProblemKind {
     Full,
     /// A board keeps finding damaged blocks, or has found a damaged block file or index.
     Disk,
+    /// A board's store is out of service. Clients know it as a disk problem, but it has an alert of its own.
+    #[serde(rename(serialize = "disk"))]
+    Outage,
     /// A board's voltage has been too low.
     Power,
     /// A certificate expires soon, or has expired.
@@ -394,7 +397,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         |peer: &str| health.members.iter().any(|member| member.peer == peer && member.connected);
     for store in content.stores.iter().filter(|store| store.is_down && is_connected(&store.peer)) {
         add(
-            ProblemKind::Disk,
+            ProblemKind::Outage,
             &store.peer,
             format!("{} takes no content: {}", store.peername, store.error),
             "doctor",

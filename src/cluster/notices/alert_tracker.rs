@@ -95,6 +95,7 @@ fn raises_alert(concern: ProblemKind) -> bool {
         | ProblemKind::Unfetched
         | ProblemKind::Full
         | ProblemKind::Disk
+        | ProblemKind::Outage
         | ProblemKind::Power
         | ProblemKind::Certificate
         | ProblemKind::Logins
@@ -172,11 +173,16 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         ProblemKind::Full => format!("the store of {board} has free space again"),
         ProblemKind::Failed => "everything that no board could fetch has arrived or was removed".to_owned(),
         // A board that is off reports nothing, which does not mean that the problem is resolved.
-        ProblemKind::Certificate if now.boards.iter().any(|b| b.peer == peer && !b.connected) => return None,
+        ProblemKind::Certificate | ProblemKind::Outage
+            if now.boards.iter().any(|b| b.peer == peer && !b.connected) =>
+        {
+            return None
+        }
         ProblemKind::Disk if !now.content.scrubs.iter().any(|scrub| scrub.peer == peer) => return None,
         ProblemKind::Power if now.vitals_of(peer)?.under_voltage.is_none() => return None,
         ProblemKind::Power => format!("{board} no longer reports under-voltage"),
         ProblemKind::Disk => format!("{board} no longer finds damaged blocks or other faults in its store"),
+        ProblemKind::Outage => format!("{board} takes content again"),
         ProblemKind::Certificate => format!("the certificate of {board} was renewed"),
         ProblemKind::Logins => format!("the failed logins at {board} have stopped"),
         ProblemKind::Backup if peer.is_empty() && now.backup.is_some() => {
@@ -251,6 +257,27 @@ mod tests {
         }
         let told = hear(&mut people, &["a", "b", "c", "d", "e", "f"], 63);
         assert!(matches!(&told[..], [one] if one.ends_with(": c, d, e and 1 more")), "{told:?}");
+    }
+
+    #[test]
+    fn an_alert_about_damaged_blocks_does_not_hide_an_outage_of_their_store() {
+        let (mut people, mut now, none) = (AlertTracker::default(), overview(), ExpiredPins::default());
+        for (concern, minute) in [(ProblemKind::Disk, 0), (ProblemKind::Outage, 4)] {
+            now.attention.push(Problem {
+                concern,
+                peer: "a".into(),
+                what: String::new(),
+                command: String::new(),
+            });
+            people.due_changes(&now, &none, minutes(minute), DELAY);
+            let due = people.due_changes(&now, &none, minutes(minute + 3), DELAY);
+            assert_eq!(
+                Vec::from_iter(due.iter().map(|(change, _)| parts(change.name()))),
+                [Some((concern, "a"))]
+            );
+            people.mark_sent(&due[0].0, &none, minutes(minute + 3));
+            assert_eq!(serde_json::json!(concern), "disk");
+        }
     }
 
     #[test]

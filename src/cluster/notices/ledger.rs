@@ -28,7 +28,10 @@ pub(super) enum AlertChange {
 
 /// The name of a problem: `KIND:PEER`.
 pub(super) fn problem_key(of: &Problem) -> String {
-    let concern = serde_json::to_value(of.concern).unwrap_or_default();
+    let concern = match of.concern {
+        ProblemKind::Outage => "outage".into(),
+        other => serde_json::to_value(other).unwrap_or_default(),
+    };
     format!("{}:{}", concern.as_str().unwrap_or_default(), of.peer)
 }
 

@@ -128,7 +128,7 @@ impl Node {
     pub(super) async fn find_incomplete(&self, pace: Pace) -> Result<u64> {
         match self.store.commit().await {
             // On a disk that refuses writes, damaged copies must stop counting all the same.
-            Err(_) if !self.store.losses().unlisted().is_empty() => {}
+            Err(_) if self.store.losses().has_unlisted() => {}
             committed => committed?,
         }
         self.blocking(|node| node.store.verify_index()).await?;
@@ -153,6 +153,9 @@ impl Node {
             }
         }
         let losses = self.store.losses();
+        if losses.has_unlisted() && self.store.commit().await.is_ok() {
+            self.blocking(|node| node.store.review_unlisted()).await;
+        }
         if may_dismiss
             && incomplete == 0
             && losses.count() > 0

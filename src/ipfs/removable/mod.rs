@@ -24,6 +24,7 @@
 
 mod mark;
 pub mod mounts;
+mod suspects;
 
 pub use mark::StoreLocation;
 
@@ -50,6 +51,7 @@ use pinfold_base::types::PinMode;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use suspects::SuspectBlocks;
 
 /// How often the disk is probed, whether it is present or missing.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,6 +80,7 @@ struct Inner {
     /// The result of [`Ipfs::opened`].
     first_opening: smol::lock::OnceCell<Result<()>>,
     state: Mutex<State>,
+    suspects: Arc<Mutex<SuspectBlocks>>,
     /// Closed at each change of the state.
     changes: Mutex<Vec<async_channel::Sender<()>>>,
     /// Passed to [`Ipfs::set_wanted_content`] on each newly opened node.
@@ -136,6 +139,7 @@ impl RemovableNode {
             closed: false,
         };
         let inner = Arc::new(Inner {
+            suspects: Arc::new(Mutex::new(SuspectBlocks::new(&location.home))),
             location,
             settings,
             import,
@@ -301,8 +305,11 @@ impl Inner {
             }
         };
         runtime::unblock(move || mark::settle(&location, &found)).await.map_err(blame)?;
+        let suspects = self.suspects.clone();
+        let suspects = runtime::unblock(move || suspects.lock().load()).await.map_err(blame)?;
         let config = (self.settings)().await.map_err(blame)?;
         let store = EmbeddedNode::open_store(&config, progress).await.map_err(blame)?;
+        suspects.into_iter().for_each(|hash| store.losses().note_unlisted(hash));
         EmbeddedNode::open_on(store, config).await.map_err(|error| (FailureCause::Node, error))
     }
 
@@ -370,6 +377,18 @@ impl Inner {
         }
     }
 
+    /// Blocking.
+    fn save_suspects(&self) {
+        let (mut file, state) = (self.suspects.lock(), self.state.lock());
+        let hashes = match &state.node {
+            Some(node) => node.blocks().losses().unlisted(),
+            None if state.unlisted.is_empty() => return,
+            None => state.unlisted.iter().copied().collect(),
+        };
+        drop(state);
+        file.save(hashes);
+    }
+
     /// Checks the disk without waking it. `None` if no node is open.
     fn probe(&self) -> Option<DiskProbe> {
         let (node, was_read_only) = {
@@ -425,7 +444,10 @@ async fn watch(inner: Weak<Inner>) {
         let Some(inner) = inner.upgrade() else { return };
         pause = POLL_INTERVAL;
         let prober = inner.clone();
-        let mut probing = Box::pin(runtime::unblock(move || prober.probe()));
+        let mut probing = Box::pin(runtime::unblock(move || {
+            prober.save_suspects();
+            prober.probe()
+        }));
         let probe = {
             let hangs = async {
                 runtime::sleep(PROBE_TIMEOUT).await;
@@ -624,6 +646,8 @@ impl Ipfs for RemovableNode {
         if let Some(watch) = watch {
             watch.cancel().await;
         }
+        let inner = self.0.clone();
+        runtime::unblock(move || inner.save_suspects()).await;
         let node = {
             let mut state = self.0.state.lock();
             (state.closed, state.opening) = (true, None);

@@ -211,7 +211,7 @@ fn a_disk_that_fails_is_noticed_and_comes_back_with_what_was_acknowledged() {
 
 #[test]
 fn a_read_only_disk_is_reported_and_its_damaged_copy_does_not_count() {
-    let Some(on) = on_disk() else { return };
+    let Some(mut on) = on_disk() else { return };
     let cid = on.add("file", b"the key is under the mat");
     on.peer.wait_status(&cid, "pinned", 1);
     on.peer.does(&["scrub", "--wait"]);
@@ -227,6 +227,15 @@ fn a_read_only_disk_is_reported_and_its_damaged_copy_does_not_count() {
     let folder = tempfile::tempdir().unwrap();
     on.peer
         .refuses(&["--timeout=60", "backup", "--content", folder.path().to_str().unwrap()], "affected file");
+    on.peer.stop();
+    on.disk.unplug();
+    on.disk.wait_released();
+    on.disk.plug_in();
+    on.peer.start(&["daemon"]);
+    let suspects = on.peer.folder.join("suspect-blocks.json");
+    crate::support::files::becomes("[]", || std::fs::read_to_string(&suspects).unwrap());
+    assert_eq!(on.peer.json("GET", "/scrub")[0]["unrepaired"], 1);
+    assert!(on.peer.does(&["ls", "--lost"]).contains("file"));
 }
 
 #[test]

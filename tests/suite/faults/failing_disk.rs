@@ -53,6 +53,18 @@ fn lost_folder_blocks_are_rebuilt_from_the_tree() {
 }
 
 #[test]
+fn a_folder_whose_block_cannot_be_rebuilt_is_listed_as_lost() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let cid = peer.does(&["add", "-Q", "--wait", &cluster.local("album", &[("first-name", "one")])]);
+    peer.does(&["mv", "album/first-name", "album/renamed"]);
+    overwrite(&peer.folder.join("ipfs"), b"first-name");
+    peer.does(&["scrub"]);
+    let line = format!("0/1  pin {cid} (another part of the folder that was added with /album/renamed)");
+    becomes(line, || peer.does(&["ls", "--lost"]));
+}
+
+#[test]
 fn an_older_copy_of_the_store_at_the_same_path_is_pointed_out() {
     const WARNING: &str = "holds less than at the last stop";
     let mut cluster = Cluster::of(1);

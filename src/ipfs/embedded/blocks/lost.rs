@@ -15,7 +15,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::Notify;
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 const PREFIX: &[u8] = b"lost/";
 pub(super) const KEYS: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Included(PREFIX), Bound::Excluded(b"lost0"));
 const FORMAT: u8 = 1;
-/// About a megabyte of hashes.
+/// About a megabyte of hashes. With that many, every block is suspect.
 const MAX_UNLISTED: usize = 4_096;
 
 /// What is still known of a lost block.
@@ -120,10 +120,15 @@ impl LossTracker {
     }
 
     pub(crate) fn is_unlisted(&self, hash: &Hash) -> bool {
-        self.unlisted.lock().contains(hash)
+        let unlisted = self.unlisted.lock();
+        unlisted.len() >= MAX_UNLISTED || unlisted.contains(hash)
     }
 
-    pub(crate) fn unlisted(&self) -> Vec<Hash> {
+    pub(crate) fn has_unlisted(&self) -> bool {
+        !self.unlisted.lock().is_empty()
+    }
+
+    pub(crate) fn unlisted(&self) -> BTreeSet<Hash> {
         self.unlisted.lock().iter().copied().collect()
     }
 
@@ -235,6 +240,16 @@ impl BlockStore {
         let is_leaf =
             cid.codec() == hash::DAG_PB && self.shared.loss_of(cid.hash())?.is_some_and(|loss| loss.leaf);
         Ok(may_link(cid) && !is_leaf)
+    }
+
+    /// Stops suspecting the blocks that have been listed as lost by now, or are intact. Blocking.
+    pub(crate) fn review_unlisted(&self) {
+        for hash in self.losses().unlisted() {
+            let cid = Cid::new_v1(hash::RAW, hash);
+            if self.size(&cid) == Ok(None) || self.verify(&cid).is_ok() {
+                self.losses().unlisted.lock().remove(&hash);
+            }
+        }
     }
 
     /// Records that every block that a pin lacks is on the list.

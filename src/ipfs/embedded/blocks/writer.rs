@@ -196,7 +196,7 @@ impl BlockWriter {
                 match op {
                     WriterOp::Put { blocks, durability, lease, reply } => {
                         bytes += blocks.iter().map(|(_, data)| data.len()).sum::<usize>();
-                        match self.append(&blocks, lease, WritePurpose::Blocks) {
+                        match self.append(&blocks, lease, self.purpose_of(&blocks)) {
                             Ok(()) if durability == Durability::Written => drop(reply.send(Ok(()))),
                             Ok(()) => group.push((durability, reply)),
                             Err(error) => drop(reply.send(Err(error))),
@@ -324,6 +324,19 @@ impl BlockWriter {
         }
     }
 
+    /// A repair may use the reserve, since a lost block can keep garbage from being collected.
+    fn purpose_of(&self, blocks: &[(Hash, Bytes)]) -> WritePurpose {
+        let was_here = |(hash, _): &(Hash, Bytes)| {
+            matches!(self.shared.loss_of(hash), Ok(Some(_))) || matches!(self.shared.find(hash), Ok(Some(_)))
+        };
+        let is_repair = self.shared.losses.count() > 0 && blocks.iter().all(was_here);
+        if is_repair {
+            WritePurpose::Copies
+        } else {
+            WritePurpose::Blocks
+        }
+    }
+
     /// Appends the blocks that are not stored yet, either all or none.
     fn append(&mut self, blocks: &[(Hash, Bytes)], lease: LeaseId, purpose: WritePurpose) -> Result<()> {
         self.usable()?;
@@ -346,10 +359,6 @@ impl BlockWriter {
         if fresh.is_empty() {
             return Ok(());
         }
-        // A repair may use the reserve, since a lost block can keep garbage from being collected.
-        let is_repair = self.shared.losses.count() > 0
-            && fresh.iter().all(|(hash, _)| matches!(self.shared.loss_of(hash), Ok(Some(_))));
-        let purpose = if is_repair { WritePurpose::Copies } else { purpose };
         let needed: u64 = fresh.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
         let index = (self.pending_entries() + fresh.len()) as u64 * INDEX_ENTRY;
         if purpose == WritePurpose::Blocks {
