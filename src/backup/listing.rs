@@ -22,7 +22,7 @@ const MAX_LISTED: usize = 400;
 const MAX_ANCESTORS: usize = 16;
 
 /// Newest first.
-pub fn backups_in(folder: &Path) -> Result<Vec<ListedBackup>> {
+pub fn newest_in(folder: &Path) -> Result<Vec<ListedBackup>> {
     let mut numbers = BTreeSet::new();
     for entry in fs::read_dir(folder).context(LISTING)? {
         numbers.extend(entry.context(LISTING)?.file_name().to_str().and_then(BackupRotation::number_of));

@@ -3,6 +3,8 @@
 
 use crate::audit::BackupCondition;
 use crate::damage::AffectedFile;
+use cid::Cid;
+use pinfold_client::job;
 use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::ImportSummary;
 use pinfold_files::MergeChange;
@@ -66,4 +68,45 @@ pub struct RestoreReport<Files = Vec<AffectedFile>, Changes = Vec<MergeChange>> 
     pub notes: Vec<String>,
     /// What the backup never had.
     pub left_out: Vec<LeftOut>,
+}
+
+/// An error from another layer, as a report may quote it.
+pub(crate) fn quotable(error: &str) -> String {
+    if job::reader().is_some() {
+        without_names(error)
+    } else {
+        error.to_owned()
+    }
+}
+
+/// The guard for errors, which are written without knowing their reader. They put names in quotes or after a CID.
+pub(crate) fn without_names(error: &str) -> String {
+    let text = match error.split_once('"') {
+        None => error.to_owned(),
+        // From the first quote to the last, because a name may contain quotes itself.
+        Some((before, rest)) => format!("{before}…{}", rest.rsplit_once('"').map_or("", |(_, after)| after)),
+    };
+    let cid = text.split(|c: char| !c.is_ascii_alphanumeric()).find(|word| word.parse::<Cid>().is_ok());
+    match cid.and_then(|cid| text.split_once(cid)) {
+        Some((before, rest)) => {
+            without_names(&format!("{before}…{}", rest.rfind(": ").map_or("", |cause| &rest[cause..])))
+        }
+        None => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn errors_lose_their_names() {
+        let errors = [
+            r#"cannot write "my "best" plan": it exists"#,
+            "reading QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o bob/a: b: the disk failed",
+            r#"cut off "bob/di"#,
+        ];
+        assert_eq!(
+            errors.map(super::without_names),
+            ["cannot write …: it exists", "reading …: the disk failed", "cut off …"]
+        );
+    }
 }

@@ -22,7 +22,7 @@ pub struct RestoreChoices {
     pub begun: Option<String>,
     pub content: ContentLocation,
     /// About how many bytes fit where the content is now. 0 if that is unknown, so that the page warns.
-    room: u64,
+    room: Option<u64>,
     /// The disks that the content can go to instead.
     pub disks: Vec<Disk>,
     searching: bool,
@@ -96,11 +96,11 @@ pub fn list(board: &Board) -> Result<RestoreChoices> {
 
 /// Uses the total size, not the free space, of which an unfinished restore has taken part. A tenth is left
 /// for the peer's reserve and state.
-fn available_space(places: &CardPaths, content: ContentLocation) -> u64 {
+fn available_space(places: &CardPaths, content: ContentLocation) -> Option<u64> {
     let folder = match content {
         ContentLocation::Card => places.peer().path().to_owned(),
         ContentLocation::Disk => places.at(CONTENT_MOUNT),
-        ContentLocation::MissingDisk => return 0,
+        ContentLocation::MissingDisk => return Some(0),
     };
-    VolumeSpace::at(&folder).map_or(0, |space| space.total / 10 * 9)
+    VolumeSpace::at(&folder).map(|space| space.total / 10 * 9)
 }

@@ -7,7 +7,6 @@
 use crate::failure::{Failure, Outcome};
 use crate::Client;
 use hyper::{Method, StatusCode};
-use pinfold_base::error::Error;
 use pinfold_base::major_minor;
 use pinfold_base::types::{ErrorBody, VersionInfo};
 
@@ -40,14 +39,6 @@ pub fn refusal(version: &str) -> Failure {
 /// Refuses a board that is older than a release.
 pub fn require(client: &Client, release: Release) -> Outcome {
     older(client, release).map_or(Ok(()), |version| Err(refusal(&version)))
-}
-
-/// Explains the bare "not found" of a local peer that has not been restarted since an upgrade.
-pub fn explain_unknown_route(error: Error) -> Error {
-    match error.message() {
-        "not found" => Error::version("the running peer is an older pinfold: restart it first"),
-        _ => error,
-    }
 }
 
 #[cfg(test)]

@@ -176,6 +176,14 @@ impl OwnApi {
         }
     }
 
+    /// Fails if the peer lacks a route because it has not been restarted since an upgrade. Blocks.
+    pub fn require_route(&self, path: &str) -> Result<()> {
+        let answer = self.send_if_known(&Method::GET, path)?;
+        answer
+            .map(drop)
+            .ok_or_else(|| Error::version("the running peer is an older pinfold: restart it first"))
+    }
+
     fn read(&self, path: &str, answer: Outcome<StreamedResponse>) -> Result<Value> {
         let body =
             answer.and_then(|mut answer| answer.read_whole(MAX_ANSWER)).map_err(|failure| match failure {

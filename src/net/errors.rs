@@ -267,6 +267,13 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
+    #[test]
+    fn a_protocol_that_is_refused_at_the_first_read_asks_for_an_update() {
+        let error = stream(PeerId::random(), "/echo/2", "asking", &NegotiationError::Failed.into());
+        assert_eq!(error.kind(), pinfold_base::error::Kind::Version);
+        assert!(error.message().contains("does not speak /echo/2") && error.message().contains("update"));
+    }
+
     fn attempt(address: &str, failure: HandshakeError) -> (Multiaddr, TransportError<io::Error>) {
         (address.parse().expect(address), TransportError::Other(io::Error::other(failure)))
     }

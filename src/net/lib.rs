@@ -401,7 +401,7 @@ impl Host {
     ///
     /// The stream is returned before the remote peer confirms the protocol, which saves a round trip. An
     /// unsupported protocol is therefore detected here only if identify has already run; otherwise the first
-    /// read fails. [`stream_error`] turns that error into a message.
+    /// read fails.
     #[boxed]
     pub async fn open(&self, peer: PeerId, protocol: &'static str, limit: Duration) -> Result<Stream> {
         self.open_in(Lane::Control, peer, protocol, limit).await
@@ -508,12 +508,6 @@ fn not_dialable(address: &Multiaddr) -> Error {
     Error::invalid(format!(
         "cannot connect to {address}: only /ip4, /ip6, /dns, /dns4 and /dns6 with /tcp/<port> can be dialled"
     ))
-}
-
-/// Describes an error on a stream from [`Host::open`] or [`Host::accept`]. `doing` is a verb such as
-/// `"asking"`, which precedes `"peer <id>"` in the message.
-pub fn stream_error(peer: PeerId, protocol: &str, doing: &str, error: &std::io::Error) -> Error {
-    errors::stream(peer, protocol, doing, error)
 }
 
 /// Splits `/…/p2p/<id>` into peer and dialable address.

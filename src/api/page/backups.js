@@ -64,7 +64,7 @@ function scheduleLines(status) {
     return [{ key: "none", text: "No backups are scheduled.", detail: "A daily backup on a USB disk brings your files back if every board is lost.", actions: [["Set up backups", changeSchedule]] }];
   }
   const { peername, folder, minute, keep, last_good: good, failure, findings } = status;
-  const sizes = good ? `${bytes(good.new_bytes)} new, ${bytes(good.free_bytes)} free on the disk.` : "";
+  const sizes = good ? `${bytes(good.new_bytes)} new, ${good.free_bytes ? bytes(good.free_bytes) : "an unknown amount"} free on the disk.` : "";
   return [
     { key: "last", text: `Last good backup: ${good ? moment(good.started) : "none yet"}${good && findings.last_good_lost ? " (now damaged or gone)" : ""}`, detail: failure ? `The backup of ${moment(failure.finished)} failed: ${failure.reason}` : sizes, actions: [["Back up now", backUpNow]] },
     ...findings.flagged.map(flaggedLine),

@@ -43,7 +43,7 @@ export async function changeSchedule() {
     return;
   }
   const first = Math.max(0, places.findIndex((place) => folderIn(place, present) !== null));
-  const options = places.map(({ board, path, error, free_bytes: free }, index) => [index, plain(`${board.peername}: ${path} (${error ? "no disk" : `${bytes(free)} free`})`)]);
+  const options = places.map(({ board, path, error, free_bytes: free }, index) => [index, plain(`${board.peername}: ${path} (${error ? "no disk" : free ? `${bytes(free)} free` : "free space unknown"})`)]);
   const disk = choice("Board and disk", "place", options, first);
   const folder = field("Folder on it", { name: "folder", value: folderIn(places[first], present) ?? "pinfold-backup", required: false, autocapitalize: "none" });
   const sameDisk = checkbox("This is the board's own disk, so the backups are lost with it. Use it anyway.", "same_disk");

@@ -23,7 +23,7 @@ import { named, plain } from "./names.js";
  * @property {Backup[]} backups
  * @property {string | null} begun The backup of which a part is back.
  * @property {"card" | "disk" | "missing_disk"} content
- * @property {number} room
+ * @property {number | null} room
  * @property {import("./erasing.js").Disk[]} disks
  * @property {boolean} searching
  * @property {boolean} others There are backups that this page cannot restore.
@@ -40,7 +40,7 @@ let isPicked = false;
 
 const chosenBackup = () => choices.backups.find(({ id }) => id === backupList.value);
 const chosenDisk = () => choices.disks.find(({ id }) => String(id) === diskList.value);
-const mayNotFit = () => chosenBackup().size > (chosenDisk()?.size ?? choices.room);
+const mayNotFit = () => chosenBackup().size > (chosenDisk()?.size ?? choices.room ?? Infinity);
 
 /**
  * @param {number} count
@@ -66,7 +66,8 @@ function showBackup() {
   at("backup-lacks").hidden = whole;
   const others = choices.disks.filter(({ id }) => id !== disk)
     .map((other) => [String(other.id), `${hasBackups(other) ? "A backup disk: " : ""}${plain(diskName(other))} (erases it)`]);
-  const here = { card: `The card, ${bytes(choices.room)}`, disk: `This board's disk, ${bytes(choices.room)}`, missing_disk: "This board's disk, which is missing" };
+  const size = choices.room === null ? "of unknown size" : bytes(choices.room);
+  const here = { card: `The card, ${size}`, disk: `This board's disk, ${size}`, missing_disk: "This board's disk, which is missing" };
   fill(diskList, [["", here[choices.content]], ...others], diskList.value);
   at("no-room").hidden = !mayNotFit();
   at("old-accounts").hidden = !has_admin;

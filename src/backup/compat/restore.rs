@@ -1,5 +1,6 @@
 //! Restores onto boards before 0.14, and from backups without a file tree.
 
+use crate::reports::quotable;
 use crate::restore::{post, post_file};
 use pinfold_base::error::Result;
 use pinfold_client::failure::{Failure, Outcome};
@@ -25,7 +26,7 @@ pub(crate) fn convert_names(
         Ok(done) => *entries += done.restored,
         // Not fatal: the pins are restored, and such a backup holds nothing else.
         Err(Failure::Api(refusal)) => {
-            notes.push(format!("named pins did not become files: {}", refusal.message))
+            notes.push(format!("named pins did not become files: {}", quotable(&refusal.message)))
         }
         Err(failure) => return Err(failure),
     }

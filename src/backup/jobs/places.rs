@@ -1,7 +1,7 @@
 //! The folders that the board's owner allows for backups, and those below them.
 
 use super::folder::{missing, OpenFolder};
-use crate::listing::{backups_in, unfinished_in};
+use crate::listing::{newest_in, unfinished_in};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_cluster::backup_jobs::{BackupFolder, BackupPlace, FolderFacts, MarkedFolder, DEFAULT_FOLDER};
 use std::collections::VecDeque;
@@ -94,7 +94,7 @@ impl AllowedPlaces {
         }
         let mut backups = Vec::new();
         if absent.is_empty() {
-            backups.extend(backups_in(&open.handle())?.into_iter().chain(unfinished_in(&open.handle())?));
+            backups.extend(newest_in(&open.handle())?.into_iter().chain(unfinished_in(&open.handle())?));
         }
         let marked = MarkedFolder { marker, was_marked: false, backups: backups.len() };
         approve(&FolderFacts { same_disk, backups })?;
@@ -127,7 +127,7 @@ impl AllowedPlaces {
         while let Some((path, depth)) = queue.pop_front().filter(|_| found.len() < MAX_FOUND) {
             let Some(open) = path.to_str().and_then(|path| self.open(path).ok()) else { continue };
             if found.iter().all(|known| Path::new(&known.path) != path) {
-                let backups = backups_in(&open.handle()).ok().filter(|backups| !backups.is_empty());
+                let backups = newest_in(&open.handle()).ok().filter(|backups| !backups.is_empty());
                 found.extend(
                     backups.map(|backups| BackupFolder { path: path.display().to_string(), backups }),
                 );

@@ -1,12 +1,11 @@
-//! Turns a job's output into a report for an admin or an alert. The command runs with the board's permissions
-//! and may print any name, so lists of pins and damaged files are reduced to counts, and quoted text is
-//! removed from messages. The merge has already filtered the list of changes.
+//! Turns a job's output into a report for an admin or an alert. A job names only what its reader may see,
+//! except in the lists of pins and damaged files, which are reduced to counts here.
 
 use super::child::JobOutput;
 use super::folder::OpenFolder;
 use crate::archives::CopySummary;
+use crate::reports::without_names;
 use crate::reports::{BackupReport, PreviewReport, RestoreReport};
-use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::text::counted;
 use pinfold_base::types::ErrorBody;
@@ -35,7 +34,7 @@ impl JobOutput {
     fn failure(&self) -> Error {
         let said = self.json::<ErrorBody>().map(|body| body.message).or(self.error.clone());
         Error::io(match said.filter(|_| self.status.code().is_some()) {
-            Some(sentence) => without_names(&sentence),
+            Some(sentence) => cut(&without_names(&sentence), MAX_TEXT).to_owned(),
             None => format!(
                 "its process ended early ({}): check the board's free memory, and start it again",
                 self.status
@@ -63,7 +62,7 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
     if unavailable > 0 {
         let disk = if damaged > 0 { "; also check the backup disk, which had damaged archives" } else { "" };
         return Err(Error::unavailable(format!(
-            "it has all but {} with {}, which no board could provide: start the boards that are off, or delete for good what is listed as lost{disk}",
+            "it has all but {} with {}, which no board could provide: start any board that is off, upgrade any before 0.23, or delete for good what is listed as lost{disk}",
             counted(unavailable, "pin"),
             counted(affected_files.len(), "file")
         )));
@@ -130,10 +129,10 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
     Ok(RestoreSummary { pins: report.pins.added, ..summary })
 }
 
-/// Strips names from messages and merges duplicates.
+/// Merges duplicates.
 fn sentences(all: &[String]) -> Vec<String> {
     let (mut distinct, mut more) = (Vec::<(String, u64)>::new(), 0);
-    for sentence in all.iter().map(|sentence| without_names(sentence)) {
+    for sentence in all.iter().map(|sentence| cut(sentence, MAX_TEXT).to_owned()) {
         match distinct.iter().position(|(known, _)| *known == sentence) {
             Some(at) => distinct[at].1 += 1,
             None if distinct.len() < MAX_SENTENCES => distinct.push((sentence, 1)),
@@ -146,46 +145,13 @@ fn sentences(all: &[String]) -> Vec<String> {
     listed.chain((more > 0).then(|| format!("and {more} more"))).collect()
 }
 
-/// Strips names, which messages put in quotes or after a CID. User and token names are kept, since admins can
-/// see them anyway.
-fn without_names(sentence: &str) -> String {
-    let mut text = match sentence.split_once('"') {
-        Some(("the user " | "the token ", _)) | None => sentence.to_owned(),
-        // From the first quote to the last, because a name may contain quotes itself.
-        Some((before, rest)) => format!("{before}…{}", rest.rsplit_once('"').map_or("", |(_, after)| after)),
-    };
-    let cid = text.split(|c: char| !c.is_ascii_alphanumeric()).find(|word| word.parse::<Cid>().is_ok());
-    if let Some((before, rest)) = cid.and_then(|cid| text.split_once(cid)) {
-        text = format!("{before}…{}", rest.rfind(": ").map_or("", |cause| &rest[cause..]));
-        return without_names(&text);
-    }
-    cut(&text, MAX_TEXT).to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_users_and_tokens_are_named() {
-        let said = [
-            r#"the link to "my "best" plan""#,
-            r#"the link to "diary""#,
-            r#"the public mark of "bob/site": that is missing"#,
-            r#"the user "bob""#,
-            "reading QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o bob/a: b: the disk failed",
-            r#"cut off "bob/di"#,
-        ];
-        assert_eq!(
-            sentences(&said.map(String::from)),
-            [
-                "the link to … (2 times)",
-                "the public mark of …: that is missing",
-                said[3],
-                "reading …: the disk failed",
-                "cut off …"
-            ]
-        );
+    fn messages_are_merged_and_limited() {
+        assert_eq!(sentences(&["a", "b", "a"].map(String::from)), ["a (2 times)", "b"]);
         assert_eq!(
             sentences(&Vec::from_iter((0..103).map(|n| n.to_string())))[MAX_SENTENCES..],
             ["and 3 more"]

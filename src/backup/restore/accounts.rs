@@ -7,8 +7,8 @@ use hyper::Method;
 use pinfold_base::error::Error;
 use pinfold_base::text::counted;
 use pinfold_client::failure::{Failure, Outcome};
-use pinfold_client::older_boards;
 use pinfold_client::Client;
+use pinfold_client::{job, older_boards};
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};
 use pinfold_files::TreeReport;
 use pinfold_state::tree::EntryId;
@@ -134,7 +134,7 @@ fn accounts_of(saved: &SavedBackup, folders: &[(EntryId, EntryId)]) -> SavedAcco
     }
     let sharing =
         saved.manifest.as_ref().map(|manifest| manifest.snapshot.sharing.clone()).unwrap_or_default();
-    SavedAccounts { sharing, secrets }
+    SavedAccounts { sharing, secrets, hides_files: job::reader().is_some() }
 }
 
 fn unless_refused<T>(answer: Outcome<T>) -> Outcome<Option<T>> {

@@ -5,6 +5,7 @@ use super::{post, RestoreReport};
 use crate::damage::DamageReport;
 use crate::reading::SavedBackup;
 use crate::records::records;
+use crate::reports::quotable;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::text::counted;
 use pinfold_client::failure::Outcome;
@@ -83,6 +84,6 @@ pub fn describe(MergeChange { kind, path, detail }: &MergeChange) -> String {
         ChangeKind::Setting => format!("{path}: gets its {detail} back"),
         ChangeKind::KeptSetting => format!("{path}: keeps its present {detail}, unlike in the backup"),
         ChangeKind::Expired => format!("{path}: has expired, and is left out"),
-        ChangeKind::Failed => format!("{path}: {detail}"),
+        ChangeKind::Failed => format!("{path}: {}", quotable(detail)),
     }
 }

@@ -19,6 +19,9 @@ use serde::{Deserialize, Serialize};
 pub struct SavedAccounts {
     pub sharing: SavedSharing,
     pub secrets: SavedSecrets,
+    /// The report is for an admin, who may not see every file, and so names none.
+    #[serde(default)]
+    pub hides_files: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -29,9 +32,28 @@ pub struct AccountsReport {
     pub missing: Vec<String>,
     /// Items that exist in the cluster but differ from the backup.
     pub notes: Vec<String>,
+    #[serde(skip)]
+    hides_files: bool,
 }
 
 impl AccountsReport {
+    pub(super) fn file(&self, name: &str) -> String {
+        if self.hides_files {
+            "a file or folder".to_owned()
+        } else {
+            format!("{name:?}")
+        }
+    }
+
+    /// Like [`AccountsReport::check`], for a change whose error may name a file.
+    pub(super) fn check_shared(&mut self, what: &str, done: Result<()>) -> Result<bool> {
+        match done {
+            Err(error) if self.hides_files && error.kind().is_deterministic() => self
+                .check(what, Err(Error::conflict("it was refused; `pinfold restore` on a board says why"))),
+            done => self.check(what, done),
+        }
+    }
+
     /// Returns whether a missing item should be restored. If not, reports it as missing.
     pub(super) fn lacks(&mut self, what: &str) -> bool {
         if !self.applied {
@@ -59,8 +81,9 @@ impl BackupService {
     pub async fn restore_accounts(&self, saved: &SavedAccounts, apply: bool) -> Result<AccountsReport> {
         self.local.check_writable()?;
         self.local.catch_up().await?;
-        let SavedAccounts { sharing, secrets } = saved;
-        let mut report = AccountsReport { applied: apply, ..AccountsReport::default() };
+        let SavedAccounts { sharing, secrets, hides_files } = saved;
+        let mut report =
+            AccountsReport { applied: apply, hides_files: *hides_files, ..AccountsReport::default() };
         self.restore_links(&sharing.links, &secrets.addresses, &mut report).await?;
         self.restore_marks(sharing, &mut report).await?;
         self.restore_followed(&sharing.followed, &mut report).await?;
@@ -77,14 +100,14 @@ impl BackupService {
     async fn restore_marks(&self, sharing: &SavedSharing, report: &mut AccountsReport) -> Result<()> {
         let publicity = self.local.publicity()?;
         for entry in &sharing.public {
-            let what = format!("the public mark of {:?}", entry.path);
+            let what = format!("the public mark of {}", report.file(&entry.path));
             match self.restored_entry(entry)? {
                 None => report
                     .missing
                     .push(format!("{what}: that path is missing, or has different content here")),
                 Some(id) if publicity.entries.contains(&id) || !report.lacks(&what) => {}
                 Some(id) => {
-                    _ = report.check(
+                    _ = report.check_shared(
                         &what,
                         self.network.change_publicity(PublicChange::MarkEntry(id, true)).await,
                     )?

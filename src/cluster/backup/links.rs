@@ -140,7 +140,7 @@ impl BackupService {
         let before = masks(&*self.local.state)?;
         let mut masks = before.clone();
         for link in wanted.iter().filter(|link| now < link.until) {
-            let what = format!("the link to {:?}", link.name);
+            let what = format!("the link to {}", report.file(&link.name));
             let address = addresses.get(&link.id).filter(|old| proofs.get(&link.id) != Some(old));
             if existing.contains(&link.id) && address.is_none() || !report.lacks(&what) {
                 continue;
@@ -153,7 +153,7 @@ impl BackupService {
                 let SavedLink { id, made, until, .. } = *link;
                 let new = ShareLink { id, cid, path, name: link.name.clone(), made, until };
                 let given = self.local.consensus().propose(Command::Link(LinkChange::Give(new))).await;
-                if !report.check(&what, given.map(drop))? {
+                if !report.check_shared(&what, given.map(drop))? {
                     continue;
                 }
                 existing.insert(id);

@@ -110,7 +110,7 @@ pub(super) fn summary(status: &BackupStatus) -> String {
             local_time::with_zone(good.started),
             bytes(good.new_bytes),
             bytes(good.verified_bytes),
-            bytes(good.free_bytes)
+            if good.free_bytes == 0 { "an unknown amount".to_owned() } else { bytes(good.free_bytes) }
         ),
         None => format!("last good backup: none yet on {board}\n"),
     };

@@ -11,7 +11,6 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::types::{CertificateFingerprints, OpenListener, UserInfo};
 use pinfold_client::failure::{Failure, Outcome};
-use pinfold_client::older_boards;
 use pinfold_client::output::Encoding;
 use pinfold_client::own::OwnApi;
 use pinfold_config::address::is_tcp;
@@ -184,8 +183,8 @@ fn wants_page(folder: &PeerFolder) -> Result<bool> {
 
 /// Adds the user that was asked for, or the cluster's first one.
 fn need_user(peer: &OwnApi, args: &Open) -> Outcome {
-    let users: Vec<UserInfo> =
-        peer.typed(&Method::GET, "/users").map_err(older_boards::explain_unknown_route)?;
+    peer.require_route("/users")?;
+    let users: Vec<UserInfo> = peer.typed(&Method::GET, "/users")?;
     let name = match &args.user {
         Some(name) => login::name(name)?,
         None if users.is_empty() => login::name(&ask("User name: ")?.unwrap_or_default())?,

@@ -12,7 +12,6 @@ use pinfold_base::input::content;
 use pinfold_base::log::plain;
 use pinfold_base::types::{ConsensusHealth, FileStat, PublicScope, PublicStatus};
 use pinfold_client::failure::{Failure, Outcome};
-use pinfold_client::older_boards;
 use pinfold_client::output::Encoding;
 use pinfold_client::own::OwnApi;
 use pinfold_config::{self as config, PeerFolder};
@@ -86,7 +85,8 @@ fn switch(folder: &PeerFolder, scope: PublicScope, encoding: Encoding) -> Outcom
         }
     }
     let peer = peer(folder)?;
-    peer.post("/public", &json!({ "scope": scope })).map_err(older_boards::explain_unknown_route)?;
+    peer.require_route("/public")?;
+    peer.post("/public", &json!({ "scope": scope }))?;
     show(&peer, encoding)?;
     let others = public_boards(&peer)?;
     match scope {

@@ -474,8 +474,7 @@ fn raw_streams_carry_bytes_and_an_unknown_protocol_is_a_version_mismatch() {
             Err(error) => assert_says(&error, Kind::Version, &version),
             Ok(mut stream) => {
                 let error = stream.read(&mut [0]).await.expect_err("not spoken");
-                let error = pinfold_net::stream_error(b.peer_id(), "/test/echo/2", "asking", &error);
-                assert_says(&error, Kind::Version, &version);
+                assert!(matches!(error.downcast(), Ok(libp2p::core::upgrade::NegotiationError::Failed)));
             }
         }
     });
