@@ -66,8 +66,8 @@ function showBackup() {
   at("backup-lacks").hidden = whole;
   const others = choices.disks.filter(({ id }) => id !== disk)
     .map((other) => [String(other.id), `${hasBackups(other) ? "A backup disk: " : ""}${plain(diskName(other))} (erases it)`]);
-  const size = choices.room === null ? "of unknown size" : bytes(choices.room);
-  const here = { card: `The card, ${size}`, disk: `This board's disk, ${size}`, missing_disk: "This board's disk, which is missing" };
+  const room = choices.room === null ? "of unknown size" : bytes(choices.room);
+  const here = { card: `The card, ${room}`, disk: `This board's disk, ${room}`, missing_disk: "This board's disk, which is missing" };
   fill(diskList, [["", here[choices.content]], ...others], diskList.value);
   at("no-room").hidden = !mayNotFit();
   at("old-accounts").hidden = !has_admin;
