@@ -13,6 +13,7 @@ mod images;
 mod support;
 
 use images::search::{Failure, Report};
+use testkit::number;
 
 /// Default number of images.
 const USUAL: u64 = 600;
@@ -23,10 +24,6 @@ const PER_SEED: u64 = 6_000;
 /// A workload with few crash points yields few images, so the search tries at most one seed per this many
 /// requested images.
 const LEAST: u64 = 150;
-
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is no number")))
-}
 
 fn wanted() -> u64 {
     number("PINFOLD_IMAGES").unwrap_or(USUAL)

@@ -17,6 +17,7 @@ use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
+use testkit::number;
 
 /// Number of starting points from which each bug is searched for.
 const STARTS: u64 = 3;
@@ -167,11 +168,6 @@ impl Row {
             number(self.median())
         )
     }
-}
-
-/// A number from the environment.
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
 }
 
 #[test]

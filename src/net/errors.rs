@@ -183,7 +183,7 @@ fn attempts_failed(whom: &str, attempts: &[(Multiaddr, TransportError<io::Error>
 }
 
 /// Strips a trailing `/p2p/…`, since the message already names the peer.
-fn without_peer(address: &Multiaddr) -> Multiaddr {
+pub(super) fn without_peer(address: &Multiaddr) -> Multiaddr {
     super::split_p2p(address).map_or_else(|_| address.clone(), |(_, rest)| rest)
 }
 

@@ -12,6 +12,7 @@ use super::address_book::AddressBook;
 use super::behaviour::{Behaviour, BehaviourEvent, PING_FAILURES};
 use super::discovery::{Announcement, Discovery};
 use super::endpoints::Endpoints;
+use super::errors::without_peer;
 use super::keepalive::Redialer;
 use super::keys::HostKeys;
 use super::public::{ip_of, Backlog, Dht, DhtCommand, Kademlia};
@@ -595,7 +596,7 @@ impl SwarmTask {
             let known = state.peers.entry(peer).or_default();
             known.connections = count as usize;
             if known.address.is_none() {
-                known.address = Some(without_p2p(endpoint.get_remote_address()));
+                known.address = Some(without_peer(endpoint.get_remote_address()));
                 known.outgoing = endpoint.is_dialer();
             }
         }
@@ -739,10 +740,6 @@ impl SwarmTask {
         state.listening.clear();
         state.subscribers.clear();
     }
-}
-
-fn without_p2p(address: &Multiaddr) -> Multiaddr {
-    super::split_p2p(address).map_or_else(|_| address.clone(), |(_, rest)| rest)
 }
 
 /// A random number in 0..=1. It only spreads load, so 0.5 will do if the system has no randomness.

@@ -16,3 +16,10 @@ pub use skipped::skip;
 pub fn requested(variable: &str) -> bool {
     std::env::var_os(variable).is_some()
 }
+
+/// The value of an environment variable that sets a count or a seed.
+pub fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text} is no number")))
+}

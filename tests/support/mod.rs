@@ -6,6 +6,7 @@ pub mod boards;
 pub mod browser;
 pub mod card;
 pub mod certificates;
+pub mod checks;
 pub mod clock;
 pub mod cluster;
 pub mod crash;

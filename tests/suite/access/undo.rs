@@ -3,10 +3,10 @@
 mod hidden;
 
 use crate::support;
+use crate::support::checks::stderr;
 
 use pinfold_base::clock::Timestamp;
 use serde_json::{json, Value};
-use std::process::Output;
 use support::cluster::{ok, Cluster, Peer};
 use support::logins::{open_to_users, opened, Login, PASSWORD};
 
@@ -24,10 +24,6 @@ fn removed(login: &Login, peer: &Peer) -> Vec<Value> {
 
 fn restore(login: &Login, peer: &Peer, item: &Value) {
     login.json(peer, &format!("POST /removed/{}", item["id"].as_str().expect("an id")), "");
-}
-
-fn errors(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 /// Creates files and their parent folders. Each file contains its own path.
@@ -136,10 +132,10 @@ fn a_token_says_who_else_reads_its_folder_and_survives_a_restriction() {
     let peer = &cluster.peers[0];
     let (ann, _) = (member(peer, "ann"), member(peer, "tim"));
     let made = peer.ctl(&["token", "add", "laptop", "--folder", "Backups"]);
-    assert!(errors(&made).contains("all users, including guests, can read \"Backups\""), "{}", errors(&made));
+    assert!(stderr(&made).contains("all users, including guests, can read \"Backups\""), "{}", stderr(&made));
     let laptop = Login::bearer(&ok(made));
     Login::named(peer, &["tablet", "--folder", "Backups", "--user", "tim"]);
-    assert!(errors(&peer.ctl(&["access", "Backups", "--write", "ann"]))
+    assert!(stderr(&peer.ctl(&["access", "Backups", "--write", "ann"]))
         .contains("shuts out the tokens \"tablet\""));
     assert_eq!(laptop.dav(peer, "PUT Backups/pack", &[], "p").status, 201);
     let tokens = peer.does(&["token", "ls"]);
@@ -151,7 +147,7 @@ fn a_token_says_who_else_reads_its_folder_and_survives_a_restriction() {
     assert!(String::from_utf8_lossy(&peer.ctl(&["doctor"]).stdout).contains("shut out the token \"tablet\""));
 
     let made = peer.ctl(&["token", "add", "phone", "--folder", "Photos", "--private"]);
-    assert!(!errors(&made).contains("can read"), "{}", errors(&made));
+    assert!(!stderr(&made).contains("can read"), "{}", stderr(&made));
     let token = ok(made);
     assert!(token.contains('.'), "rclone takes base64url for an obscured password");
     assert_eq!(Login::bearer(&token).dav(peer, "PUT Photos/one", &[], "1").status, 201);
@@ -195,7 +191,7 @@ fn a_rewind_keeps_the_only_version_and_undoes_restores() {
     peer.does(&["rm", "Docs/other"]);
     let partial = peer.ctl(&["rewind", "Docs", &between]);
     assert_eq!(partial.status.code(), Some(1));
-    assert!(errors(&partial).starts_with("cannot take back \"Docs/only\""), "{}", errors(&partial));
+    assert!(stderr(&partial).starts_with("cannot take back \"Docs/only\""), "{}", stderr(&partial));
     assert_eq!(["Docs/only", "Docs/other"].map(|path| peer.read(path)), ["second", "Docs/other"]);
 
     let outdated = peer.json("DELETE", "/files/Docs/other");
@@ -232,7 +228,7 @@ fn settings_and_sharing_are_audited() {
     let peer = &cluster.peers[0];
     let _ = (member(peer, "ann"), member(peer, "tim"));
     fill(peer, &["Docs/a"]);
-    assert!(errors(&peer.ctl(&["keep", "/", "0s"])).contains("of 2 private folders"));
+    assert!(stderr(&peer.ctl(&["keep", "/", "0s"])).contains("of 2 private folders"));
     for command in
         ["copies / 1", "quota Docs 1MB", "share Docs", "access Docs --write ann", "user rm tim --give-to ann"]
     {
@@ -292,7 +288,7 @@ fn a_full_quota_and_a_new_password_say_what_they_mean_for_a_token() {
         refusal.contains("are in Removed") && refusal.contains(&format!("room again from {until}")),
         "{refusal}"
     );
-    assert!(errors(&peer.with_password(&["user", "password", "ann"], "wind and rain"))
+    assert!(stderr(&peer.with_password(&["user", "password", "ann"], "wind and rain"))
         .contains("ended the token \"laptop\""));
 }
 
@@ -310,7 +306,7 @@ fn taken_names_are_conflicts_and_a_member_can_wait_for_an_upload() {
         409
     );
     peer.does(&["mkdir", "lea"]);
-    assert!(errors(&peer.with_password(&["user", "add", "lea", "--role", "member"], PASSWORD))
+    assert!(stderr(&peer.with_password(&["user", "add", "lea", "--role", "member"], PASSWORD))
         .contains("\"lea (2)\""));
 
     let file = format!("{}/note", cluster.local("home", &[("note", "words")]));

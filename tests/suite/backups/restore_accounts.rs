@@ -1,12 +1,12 @@
 //! What a backup holds besides files and pins, who may save that, and when a restore brings it back.
 
 use crate::support;
+use crate::support::checks::stderr;
 
 use serde_json::{json, Value};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Output;
 use support::cluster::{Cluster, Peer};
 use support::files::becomes;
 use support::http::send;
@@ -39,10 +39,6 @@ fn share(peer: &Peer, args: &[&str]) -> String {
 fn visit(peer: &Peer, path: &str) -> Option<String> {
     let answer = send(peer.rest(), "GET", path, &Login::remote().0, None).expect("an answer");
     (answer.status == 200).then(|| answer.text())
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 fn left_out(report: &Value) -> Vec<&str> {

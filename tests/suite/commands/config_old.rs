@@ -2,6 +2,7 @@
 //! the Go program left next to them is never silently ignored.
 
 use crate::support;
+use crate::support::checks::stderr;
 
 use serde_json::{json, Value};
 use std::path::{Path, PathBuf};
@@ -64,10 +65,6 @@ fn config_command(peer: &Peer, args: &[&str]) -> Output {
     command.args(["-c", peer.path(), "config"]).args(args).output().expect("the executable starts")
 }
 
-fn err(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
 fn names(folder: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(folder).expect("folder").map(|e| e.expect("entry").file_name());
     let mut names: Vec<String> = entries.map(|n| n.to_string_lossy().into_owned()).collect();
@@ -101,7 +98,7 @@ fn a_flat_file_starts_as_it_is_and_again_after_its_upgrade() {
     // The file cannot be upgraded while the peer runs, but a dry run is allowed.
     let refused = config_command(&peer, &["upgrade"]);
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
-    assert!(err(&refused).contains("is in use by process"), "{}", err(&refused));
+    assert!(stderr(&refused).contains("is in use by process"), "{}", stderr(&refused));
     let looked = ok(config_command(&peer, &["upgrade", "--dry-run"]));
     assert!(looked.contains("moved    cluster_secret -> cluster.secret\n"), "{looked}");
     assert!(looked.contains("nothing was written: "), "{looked}");
@@ -151,7 +148,7 @@ fn check_says_what_it_reads_and_what_is_wrong() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = folder(&tmp, &sections());
     let good = config_command(&peer, &["check"]);
-    let (text, warnings) = (ok(good.clone()), err(&good));
+    let (text, warnings) = (ok(good.clone()), stderr(&good));
     assert!(
         text.contains("moved    monitor.monbasic.check_interval -> monitor.pubsubmon.check_interval\n"),
         "{text}"
@@ -163,7 +160,11 @@ fn check_says_what_it_reads_and_what_is_wrong() {
     peer.edit(|c| c["cluster"]["state_sync_interval"] = json!(60));
     let bad = config_command(&peer, &["check"]);
     assert_eq!(bad.status.code(), Some(2));
-    assert!(err(&bad).contains("cluster.state_sync_interval is 60: it must be a duration"), "{}", err(&bad));
+    assert!(
+        stderr(&bad).contains("cluster.state_sync_interval is 60: it must be a duration"),
+        "{}",
+        stderr(&bad)
+    );
     let bad = config_command(&peer, &["upgrade"]);
     assert_eq!(bad.status.code(), Some(2));
     assert!(!names(&peer.folder).iter().any(|n| n.contains("bak")));
@@ -172,7 +173,7 @@ fn check_says_what_it_reads_and_what_is_wrong() {
     for args in [["check"].as_slice(), &["upgrade"], &["upgrade", "--dry-run"]] {
         let output = config_command(&nowhere, args);
         assert_eq!(output.status.code(), Some(4), "{args:?}: {output:?}");
-        assert!(err(&output).contains("service.json: no such file or directory"), "{}", err(&output));
+        assert!(stderr(&output).contains("service.json: no such file or directory"), "{}", stderr(&output));
         assert!(!nowhere.folder.exists(), "no folder is made");
     }
 }

@@ -1,6 +1,7 @@
 //! A peer whose IPFS daemon is down, dies, hangs, starts late, or is not IPFS at all. The peer becomes ready,
 //! reports the problem, and catches up once the daemon works again.
 
+use crate::support::checks::assert_alive;
 use crate::support::{self, http};
 
 use serde_json::{json, Value};
@@ -38,12 +39,6 @@ fn pin_error(peer: &Peer, cid: &str) -> String {
     let info = peer.wait_status(cid, "pin_error", 1);
     let map = info["peer_map"].as_object().expect("peer_map");
     map.values().next().and_then(|row| row["error"].as_str()).expect("an error").to_owned()
-}
-
-fn assert_alive(peer: &mut Peer) {
-    assert!(peer.is_running(), "{}", peer.log());
-    let log = peer.log();
-    assert!(!log.contains("panic") && !log.contains("a bug"), "{log}");
 }
 
 #[test]

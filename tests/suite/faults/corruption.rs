@@ -11,6 +11,7 @@
 //! `PINFOLD_FLIPS=N` sets the number of flips. The seed is printed, and `PINFOLD_SEED` replays it.
 
 use crate::support;
+use testkit::number;
 
 use pinfold::check;
 use pinfold_base::clock::Timestamp;
@@ -33,10 +34,6 @@ const FLIPS: u64 = 240;
 const BLOCK_SHARE: u64 = 3;
 const SEED: u64 = 20_261_121;
 const PINS: u64 = 200;
-
-fn number(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).ok().and_then(|v| v.parse().ok()).unwrap_or(otherwise)
-}
 
 /// The `n`-th random number for a seed.
 fn random(seed: u64, n: u64) -> u64 {
@@ -331,7 +328,7 @@ struct Tally {
 }
 
 fn sweep(what: FlipTarget, flips: u64) {
-    let seed = number("PINFOLD_SEED", SEED);
+    let seed = number("PINFOLD_SEED").unwrap_or(SEED);
     let made = scratch();
     let pristine = made.path().join("pristine");
     what.make(&pristine);
@@ -448,11 +445,11 @@ fn run(
 #[test]
 fn a_flipped_byte_in_log_and_state_is_noticed_or_harmless() {
     let _turn = support::turn();
-    sweep(FlipTarget::Data, number("PINFOLD_FLIPS", FLIPS));
+    sweep(FlipTarget::Data, number("PINFOLD_FLIPS").unwrap_or(FLIPS));
 }
 
 #[test]
 fn a_flipped_byte_in_the_block_store_costs_at_most_its_block() {
     let _turn = support::turn();
-    sweep(FlipTarget::Blocks, number("PINFOLD_FLIPS", FLIPS) / BLOCK_SHARE);
+    sweep(FlipTarget::Blocks, number("PINFOLD_FLIPS").unwrap_or(FLIPS) / BLOCK_SHARE);
 }

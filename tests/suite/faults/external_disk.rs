@@ -4,6 +4,8 @@
 //! root.
 
 use crate::support;
+use crate::support::checks::assert_alive;
+use crate::support::checks::output_text;
 
 use serde_json::Value;
 use std::path::PathBuf;
@@ -87,16 +89,6 @@ fn told(asked: &Peer, cid: &str, name: &str) -> (String, String) {
     let row = map.values().find(|row| row["peername"] == name).cloned().unwrap_or(Value::Null);
     let text = |key: &str| row[key].as_str().unwrap_or_default().to_owned();
     (text("status"), text("error"))
-}
-
-fn assert_alive(peer: &mut Peer) {
-    assert!(peer.is_running(), "{}", peer.log());
-    let log = peer.log();
-    assert!(!log.contains("panic") && !log.contains("a bug"), "{log}");
-}
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 #[test]

@@ -1,17 +1,13 @@
 //! `pinfold state check` on real processes: stopped, beside a daemon under load, and on damaged disks.
 
 use crate::support;
+use crate::support::checks::output_text;
 
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
-}
 
 fn report(peer: &Peer) -> Value {
     let output = peer.ctl(&["state", "check", "--json"]);

@@ -16,6 +16,7 @@ use driver::Driver;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use steps::Step;
+use testkit::number;
 
 const STEPS: usize = 20;
 /// The default limit on the runs spent shrinking a failure.
@@ -36,10 +37,6 @@ struct Failure<S = Step> {
     /// The steps that led to the failure. `commands` holds the commands that they ran.
     steps: Vec<S>,
     commands: Vec<String>,
-}
-
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
 /// Runs steps on a new cluster, and then ends all claims. Returns how many commands succeeded.
@@ -71,7 +68,7 @@ fn shrink<S: Clone>(mut failure: Failure<S>, run: impl Fn(&[S]) -> Result<usize,
     let mut stretch = failure.steps.len().div_ceil(2);
     while stretch > 0 {
         let mut start = 0;
-        while start < failure.steps.len() && runs < number("PINFOLD_SHRINK_RUNS", SHRINK_RUNS) {
+        while start < failure.steps.len() && runs < number("PINFOLD_SHRINK_RUNS").unwrap_or(SHRINK_RUNS) {
             let mut fewer = failure.steps.clone();
             fewer.drain(start..fewer.len().min(start + stretch));
             runs += 1;
@@ -98,9 +95,9 @@ fn try_seeds<S: Clone + Debug>(
     draw: impl Fn(&mut Dice) -> Vec<S>,
     run: impl Fn(u64, &[S]) -> Result<usize, Failure<S>>,
 ) {
-    let first = number("PINFOLD_SEED", 1);
+    let first = number("PINFOLD_SEED").unwrap_or(1);
     let (mut succeeded, mut drawn) = (0, 0);
-    for seed in first..first + number("PINFOLD_SEQUENCES", seeds) {
+    for seed in first..first + number("PINFOLD_SEQUENCES").unwrap_or(seeds) {
         let steps = draw(&mut Dice::of(seed));
         drawn += steps.len();
         // Save the steps before the run, so that they survive a panic or a kill.

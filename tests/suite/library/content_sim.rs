@@ -2,12 +2,9 @@
 //! `PINFOLD_SEED`.
 
 use pinfold_sim::content::{run, Report};
+use testkit::number;
 
 const SEEDS: u64 = 20;
-
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
 
 #[test]
 fn claimed_content_keeps_a_good_copy_and_returns_to_its_number() {

@@ -1,6 +1,7 @@
 //! Access control in real processes: TLS and certificates, passwords and tokens, cross-origin requests,
 //! listen addresses, connection limits, and keeping secrets out of the output.
 
+use crate::support::checks::output_text;
 use crate::support::{self, certificates};
 
 use serde_json::{json, Value};
@@ -47,10 +48,6 @@ fn ask(peer: &Peer, method: &str, path: &str, headers: &[&str]) -> (u16, String)
 
 fn basic(pair: &str) -> String {
     format!("Authorization: Basic {}", data_encoding::BASE64.encode(pair.as_bytes()))
-}
-
-fn text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
 /// Starts a peer that must exit without becoming ready. Returns its log.
@@ -111,9 +108,9 @@ fn a_certificate_is_followed_when_its_files_change() {
     let stranger = https(port, &second.certificate, |_| {});
     assert_eq!(stranger.status.code(), Some(1));
     assert!(
-        text(&stranger).contains("does not trust the issuer of the server's certificate"),
+        output_text(&stranger).contains("does not trust the issuer of the server's certificate"),
         "{}",
-        text(&stranger)
+        output_text(&stranger)
     );
     // A client that uses the peer's folder needs no trusted certificate.
     ok(peer.ctl(&["id"]));
@@ -124,7 +121,7 @@ fn a_certificate_is_followed_when_its_files_change() {
         if answer.status.success() {
             Ok(())
         } else {
-            Err(text(&answer))
+            Err(output_text(&answer))
         }
     });
     assert!(!https(port, &first.certificate, |_| {}).status.success(), "the old one is gone");
@@ -160,7 +157,7 @@ fn a_certificate_is_followed_when_its_files_change() {
         if answer.status.success() {
             Ok(())
         } else {
-            Err(text(&answer))
+            Err(output_text(&answer))
         }
     });
     // SIGHUP stops the peer rather than reloading the certificate.
@@ -186,7 +183,7 @@ fn a_certificate_out_of_its_time_is_told_by_daemon_and_client() {
     assert_eq!(asked.status.code(), Some(1));
     let day = &certificates::days_from_now(-2)[..8];
     let day = format!("{}-{}-{}", &day[..4], &day[4..6], &day[6..]);
-    let message = text(&asked);
+    let message = output_text(&asked);
     assert!(message.contains(&format!("the server's certificate expired on {day}")), "{message}");
     ok(https(port, &expired.certificate, |c| {
         c.arg("--no-check-certificate");
@@ -199,7 +196,7 @@ fn a_certificate_out_of_its_time_is_told_by_daemon_and_client() {
             .output()
             .expect("status")
     };
-    assert!(text(&streamed).contains(&format!("expired on {day}")), "{}", text(&streamed));
+    assert!(output_text(&streamed).contains(&format!("expired on {day}")), "{}", output_text(&streamed));
     assert_eq!(complaints(&peer), 1, "once a day:\n{}", peer.log());
 
     clock.set(25 * 3600);
@@ -215,7 +212,7 @@ fn a_certificate_out_of_its_time_is_told_by_daemon_and_client() {
 
     install(&peer, &early);
     wait_for("the early certificate", PATIENCE, || {
-        let message = text(&https(port, &early.certificate, |_| {}));
+        let message = output_text(&https(port, &early.certificate, |_| {}));
         if message.contains("the server's certificate is not valid before") {
             Ok(())
         } else {
@@ -246,7 +243,7 @@ fn tls_files_that_cannot_serve_end_the_start_with_a_sentence() {
         message.contains("error loading TLS certificate/key") && message.contains("cert.pem"),
         "{message}"
     );
-    for words in [&message, &text(&peer.ctl(&["doctor"]))] {
+    for words in [&message, &output_text(&peer.ctl(&["doctor"]))] {
         assert!(!words.contains("BEGIN"), "{words}");
     }
     peer.edit(|config| config["api"]["restapi"]["ssl_key_file"] = "".into());
@@ -261,7 +258,7 @@ fn hashed(password: &str) -> String {
     let mut child = command.spawn().expect("the executable starts");
     child.stdin.take().expect("stdin").write_all(format!("{password}\n").as_bytes()).expect("sent");
     let output = child.wait_with_output().expect("its end");
-    assert!(!text(&output).contains(password), "{}", text(&output));
+    assert!(!output_text(&output).contains(password), "{}", output_text(&output));
     ok(output).trim().to_owned()
 }
 
@@ -663,7 +660,7 @@ fn secrets_are_in_their_files_and_nowhere_else() {
         &["init"],
     ];
     for args in commands {
-        heard += &text(&peer.ctl(args));
+        heard += &output_text(&peer.ctl(args));
     }
     heard += &peer.log();
     peer.stop();
@@ -681,7 +678,7 @@ fn secrets_are_in_their_files_and_nowhere_else() {
     for (name, value) in wrong {
         let output = pinfold().env(name, value).args(["-c", peer.path(), "daemon"]).output().expect("starts");
         assert!(!output.status.success());
-        heard += &text(&output);
+        heard += &output_text(&output);
     }
     assert!(heard.contains("DEBUG") && heard.len() > 10_000, "something was said");
     let hash_of_bob = hash.rsplit('$').next().expect("hash");
@@ -726,7 +723,7 @@ fn files_with_secrets_are_the_owner_s_alone_and_others_are_warned_of() {
         let path = peer.folder.join(file);
         assert!(log.contains(&format!("chmod 600 {}", path.display())), "{file}:\n{log}");
     }
-    let doctor = text(&peer.ctl(&["doctor"]));
+    let doctor = output_text(&peer.ctl(&["doctor"]));
     assert_eq!(doctor.matches("fix: chmod 600").count(), 3, "{doctor}");
     for entry in ["cluster.lock", "raft", "ipfs"] {
         let path = peer.folder.join(entry);
@@ -745,16 +742,16 @@ fn log_levels_are_set_per_facility_and_mistakes_are_told_with_the_list() {
     ] {
         let output =
             pinfold().args(["-c", peer.path(), "daemon", "--loglevel", spec]).output().expect("starts");
-        assert_eq!(output.status.code(), Some(2), "{spec}: {}", text(&output));
+        assert_eq!(output.status.code(), Some(2), "{spec}: {}", output_text(&output));
         for word in words {
-            assert!(text(&output).contains(word), "{spec}: {}", text(&output));
+            assert!(output_text(&output).contains(word), "{spec}: {}", output_text(&output));
         }
         let output = pinfold()
             .env("IPFS_CLUSTER_LOG_LEVEL", spec)
             .args(["-c", peer.path(), "daemon"])
             .output()
             .expect("starts");
-        assert_eq!(output.status.code(), Some(2), "by variable: {}", text(&output));
+        assert_eq!(output.status.code(), Some(2), "by variable: {}", output_text(&output));
     }
     let facilities = |peer: &Peer, level: &str| -> Vec<String> {
         let mut found: Vec<String> = peer

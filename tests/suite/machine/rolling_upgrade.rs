@@ -4,6 +4,7 @@
 //! `tests/old_build.sh` builds those releases from the Git history. Without them, the tests are skipped.
 
 use crate::support;
+use crate::support::checks::output_text;
 
 use pinfold_state::version::{first_release, spoken_by, FILES, REALLOCATE, SPOKEN};
 use serde_json::Value;
@@ -72,10 +73,6 @@ impl Old {
 
 fn by(program: &Path, peer: &Peer, args: &[&str]) -> Output {
     under_test(program).args(["-c", peer.path()]).args(args).output().expect("the executable starts")
-}
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 /// An identity CID, which contains its content and is therefore pinned at once on any peer.

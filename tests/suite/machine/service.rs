@@ -2,6 +2,7 @@
 //! file system. `systemd.rs` tests the notifications to systemd, and `packaging/deb/test` boots the units.
 
 use crate::support;
+use crate::support::checks::output_text;
 
 use std::collections::HashMap;
 use std::os::unix::net::UnixDatagram;
@@ -18,10 +19,6 @@ fn words_of_the_unit() -> Vec<&'static str> {
     let line =
         unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/pinfold ")).expect("a command");
     line.split(' ').filter(|word| !word.starts_with('$')).collect()
-}
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 #[test]

@@ -3,10 +3,12 @@
 //! The real pinfold 0.1.0 wrote `tests/data/format1`. `rolling_upgrade.rs` tests whole clusters.
 
 use crate::support;
+use crate::support::checks::data_names;
+use crate::support::checks::output_text;
 
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, Peer, PATIENCE, SECRET};
 use support::disk::SmallDisk;
@@ -24,19 +26,6 @@ fn fixture(at: PathBuf) -> Peer {
 
 /// What 0.1.0 itself exported from the fixture.
 const EXPORT: &str = include_str!("../../data/format1/export.ndjson");
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
-}
-
-/// The names of the data folders in the peer's folder.
-fn data_names(peer: &Peer) -> Vec<String> {
-    let entries = std::fs::read_dir(&peer.folder).expect("folder");
-    let names = entries.map(|e| e.expect("entry").file_name().into_string().expect("text"));
-    let mut names: Vec<String> = names.filter(|n| n.starts_with("raft")).collect();
-    names.sort();
-    names
-}
 
 #[test]
 fn older_data_is_refused_with_the_command_and_the_command_works() {

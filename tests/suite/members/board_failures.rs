@@ -3,11 +3,12 @@
 //! founding sets in which some peers already have data.
 
 use crate::support;
+use crate::support::checks::output_text;
+use crate::support::checks::refused;
 
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::Output;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -35,17 +36,6 @@ fn raft_id(at: &Peer, of: &str) -> Option<String> {
     let id = ids.next();
     assert_eq!(ids.next(), None, "one peer, one Raft id: {health}");
     id
-}
-
-fn words(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
-}
-
-fn refused(peer: &mut Peer, code: i32) -> String {
-    let (status, _) = peer.wait_end();
-    let log = peer.log();
-    assert_eq!(status.code(), Some(code), "{log}");
-    log
 }
 
 /// A CID with its content inline, so that pins written under load never wait for a fetch.
@@ -271,7 +261,7 @@ fn of_nine_peers_seven_vote_and_a_learner_takes_the_place_of_one_that_is_removed
         cluster.peers[victim].kill();
         wait_for("the removal", PATIENCE, || {
             let output = cluster.peers[learner].ctl(&["peers", "rm", &id]);
-            output.status.success().then_some(()).ok_or_else(|| words(&output))
+            output.status.success().then_some(()).ok_or_else(|| output_text(&output))
         });
         // The learner may hear of it a moment later.
         wait_for("a learner in its place", PATIENCE, || {

@@ -2,6 +2,7 @@
 //! and later changes to the list.
 
 use crate::support;
+use crate::support::checks::refused;
 
 use serde_json::Value;
 use std::time::Duration;
@@ -53,14 +54,6 @@ fn wait_log(peer: &Peer, words: &str) {
             Err(log)
         }
     });
-}
-
-/// Waits for the peer to exit with `code`, and returns its log.
-fn refused(peer: &mut Peer, code: i32) -> String {
-    let (status, _) = peer.wait_end();
-    let log = peer.log();
-    assert_eq!(status.code(), Some(code), "{log}");
-    log
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Members that join, leave, are removed, lose their disk or return after an absence, with real processes.
 
 use crate::support;
+use crate::support::checks::refused;
+use crate::support::checks::wait_write;
 
 use serde_json::{json, Value};
 use std::collections::BTreeSet;
@@ -29,25 +31,9 @@ fn cluster_peers(peer: &Peer) -> BTreeSet<String> {
     all.map(|p| p.as_str().expect("id").to_owned()).collect()
 }
 
-/// Waits for the peer to exit with `code`, and returns its log.
-fn refused(peer: &mut Peer, code: i32) -> String {
-    let (status, _) = peer.wait_end();
-    let log = peer.log();
-    assert_eq!(status.code(), Some(code), "{log}");
-    log
-}
-
 /// A command's stdout followed by its stderr.
 fn output_text(output: &Output) -> String {
     [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text)).concat()
-}
-
-/// Waits until a write goes through at this peer.
-fn wait_write(peer: &Peer, n: u64) {
-    wait_for("a write", PATIENCE, || match peer.request("POST", &format!("/pins/{}", cid_of(n))) {
-        Ok((200, _)) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
 }
 
 fn wait_pins(peer: &Peer, numbers: &[u64]) {

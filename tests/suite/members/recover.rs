@@ -2,20 +2,18 @@
 //! afterwards.
 
 use crate::support;
+use crate::support::checks::data_names;
+use crate::support::checks::output_text;
 
 use serde_json::Value;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 use std::time::Instant;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::disk::SmallDisk;
 use support::executable::executable;
 use support::{copy_tree, wait_for};
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
-}
 
 /// Adds a file through this peer, pinned everywhere, and returns its CID.
 fn add(peer: &Peer, text: &str) -> String {
@@ -36,15 +34,6 @@ fn wait_pins(peer: &Peer, wanted: &[String]) {
             Err(format!("{} of {}: {pins:?}", pins.len(), wanted.len()))
         }
     });
-}
-
-/// The sorted names in the peer's folder that start with `raft`.
-fn data_names(peer: &Peer) -> Vec<String> {
-    let entries = std::fs::read_dir(&peer.folder).expect("folder");
-    let names = entries.map(|e| e.expect("entry").file_name().into_string().expect("text"));
-    let mut names: Vec<String> = names.filter(|n| n.starts_with("raft")).collect();
-    names.sort();
-    names
 }
 
 /// The paths and sizes of the block files, which change if content is fetched again.

@@ -2,9 +2,10 @@
 //! changing into and out of the role, and clusters that are too old to support it.
 
 use crate::support;
+use crate::support::checks::output_text;
+use crate::support::checks::wait_write;
 
 use serde_json::Value;
-use std::process::Output;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, under_test, Cluster, Peer, PATIENCE, SECRET};
 use support::{older_build, wait_for};
@@ -45,10 +46,6 @@ fn home() -> Cluster {
     cluster
 }
 
-fn words(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
-}
-
 /// Adds a file through the peer `at`, and returns its CID.
 fn add(cluster: &Cluster, at: usize, text: &str, more: &[&str]) -> String {
     let file = cluster.path(&format!("{}.txt", text.replace(' ', "-")));
@@ -57,14 +54,6 @@ fn add(cluster: &Cluster, at: usize, text: &str, more: &[&str]) -> String {
     args.extend(more);
     args.push(file.to_str().expect("UTF-8"));
     ok(cluster.peers[at].ctl(&args)).trim().to_string()
-}
-
-/// Waits until a write goes through.
-fn wait_write(peer: &Peer, n: u64) {
-    wait_for("a write", PATIENCE, || match peer.request("POST", &format!("/pins/{}", cid_of(n))) {
-        Ok((200, _)) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
 }
 
 /// Waits until a strong read, which needs a majority, succeeds.
@@ -224,16 +213,16 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     ] {
         let refused = witness.ctl(&args);
         assert!(
-            !refused.status.success() && words(&refused).contains("is a witness"),
+            !refused.status.success() && output_text(&refused).contains("is a witness"),
             "{args:?} {}",
-            words(&refused)
+            output_text(&refused)
         );
     }
     let drained = home.peers[0].ctl(&["drain", &witness.id()]);
     assert!(
-        words(&drained).contains("is a witness and holds no content: there is nothing to drain"),
+        output_text(&drained).contains("is a witness and holds no content: there is nothing to drain"),
         "{}",
-        words(&drained)
+        output_text(&drained)
     );
     let plan = ok(home.peers[0].ctl(&["rebalance", "--dry-run"]));
     assert!(!plan.contains(&witness.id()) && !plan.contains("left out"), "{plan}");
@@ -241,9 +230,9 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
         for at in 0..WITNESS {
             let output = home.peers[at].ctl(&args);
             assert!(
-                output.status.success() && !words(&output).contains("witness: "),
+                output.status.success() && !output_text(&output).contains("witness: "),
                 "{args:?} {}",
-                words(&output)
+                output_text(&output)
             );
         }
     }
@@ -251,7 +240,7 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     // The daily backup that the packages schedule does not fail on a witness.
     ok(witness.ctl(&["backup"]));
     assert!(!witness.folder.join("ipfs").exists(), "no block store was opened");
-    let report = words(&witness.ctl(&["doctor"]));
+    let report = output_text(&witness.ctl(&["doctor"]));
     assert!(report.contains("this peer is a witness") && !report.contains("FAIL  ipfs"), "{report}");
 
     // A witness is removed like any other peer, with no content to wait for.
@@ -289,7 +278,7 @@ fn the_boards_refuse_a_witness_of_a_release_that_does_not_restrain_itself() {
         &["drain", "board"],
         &["invite"],
     ] {
-        let message = words(&witness.ctl(args));
+        let message = output_text(&witness.ctl(args));
         assert!(message.contains("is a witness, which only votes"), "{args:?}: {message}");
     }
     assert_eq!(board.pinned_cids(), [kept]);
@@ -305,9 +294,9 @@ fn the_last_peer_that_holds_content_is_not_removed_from_beside_a_witness() {
     home.peers[0].wait_members(2);
     let refused = home.peers[0].ctl(&["peers", "rm", &first]);
     assert!(
-        !refused.status.success() && words(&refused).contains("the only one with content"),
+        !refused.status.success() && output_text(&refused).contains("the only one with content"),
         "{}",
-        words(&refused)
+        output_text(&refused)
     );
     home.peers[WITNESS].wait_members(2);
 }
@@ -337,9 +326,9 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     wait_for("a drained peer", PATIENCE, || {
         let output = cluster.peers[0].ctl(&["drain", &id]);
         (output.status.success()
-            && words(&output).contains("pins moved; 1 stay, because they are kept on every board"))
+            && output_text(&output).contains("pins moved; 1 stay, because they are kept on every board"))
         .then_some(())
-        .ok_or_else(|| words(&output))
+        .ok_or_else(|| output_text(&output))
     });
     // At startup the peer checks its own state, which must already include the move.
     wait_strong_read(&cluster.peers[3], &cid);

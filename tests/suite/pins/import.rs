@@ -1,6 +1,7 @@
 //! `state import` with pinsets from every ipfs-cluster version, and with files that are not pinsets.
 
 use crate::support;
+use crate::support::checks::output_text;
 
 use serde_json::{json, Value};
 use std::io::Write;
@@ -12,10 +13,6 @@ const EXPORT: &str = include_str!("../../golden/state-export.ndjson");
 /// The output of `pin ls` on a running ipfs-cluster.
 const LISTED: &str = include_str!("../../golden/pin-ls.json");
 const OLD_PEER: &str = "12D3KooWNUfLafUxLcHFg89f7Zx473UHz1f2tw4AR227DP6ZP2L3";
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
-}
 
 fn one(tmp: &tempfile::TempDir) -> Peer {
     Peer::init(tmp.path().join("p"), "p", SECRET)
