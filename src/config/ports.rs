@@ -81,12 +81,22 @@ fn take(hosts: &[HostPort], port: u16) -> std::io::Result<()> {
     try_bind(hosts, port).and_then(|()| reserve(port))
 }
 
+/// Leaves a free port in TIME_WAIT. For a minute, Linux then gives it to no outgoing connection, but a listener may take it.
+fn reserve_any() -> std::io::Result<u16> {
+    let listener = TcpListener::bind(("127.0.0.1", 0))?;
+    let address = listener.local_addr()?;
+    if let Ok(_client) = std::net::TcpStream::connect_timeout(&address, std::time::Duration::from_millis(100))
+    {
+        drop(listener.set_nonblocking(true).and_then(|()| listener.accept()));
+    }
+    Ok(address.port())
+}
+
 /// A port that the system gives, free for all the hosts and not in `used`.
 fn any_free(hosts: &[HostPort], used: &BTreeSet<u16>) -> Result<u16> {
     const ATTEMPTS: usize = 50;
     for _ in 0..ATTEMPTS {
-        let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|l| l.local_addr()).map(|a| a.port());
-        let port = port.map_err(|e| Error::from_io("asking the system for a free port", &e))?;
+        let port = reserve_any().map_err(|e| Error::from_io("asking the system for a free port", &e))?;
         if !used.contains(&port) && take(hosts, port).is_ok() {
             return Ok(port);
         }

@@ -1,6 +1,7 @@
 //! `pinfold selftest`.
 
 use crate::support;
+use std::io::Read as _;
 
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -32,8 +33,19 @@ fn peers_in(folder: &Path) -> Vec<(u32, PathBuf)> {
 
 /// Starts a full run, which lasts long enough to be interrupted, and waits until all its peers are ready.
 fn started(folder: &Path) -> (Child, Vec<(u32, PathBuf)>) {
-    let child = selftest(folder, &[]).spawn().expect("it starts");
+    let mut child = selftest(folder, &[]).spawn().expect("it starts");
+    let mut said = String::new();
     let peers = wait_for("three peers", PATIENCE, || {
+        if child.try_wait().expect("its output").is_some() {
+            child
+                .stdout
+                .as_mut()
+                .expect("its output")
+                .chain(child.stderr.as_mut().expect("its output"))
+                .read_to_string(&mut said)
+                .expect("its output");
+            return Err(format!("it has ended: {said}"));
+        }
         let peers = peers_in(folder);
         let ready = peers.iter().filter(|(_, folder)| folder.join("api.sock").exists()).count();
         (ready == 3).then_some(peers).ok_or(format!("{ready} are ready"))
