@@ -147,16 +147,14 @@ pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
         )));
     }
     let mut chosen = alive;
-    let holding: Vec<&Candidate> = candidates.iter().copied().filter(|c| chosen.contains(&c.peer)).collect();
-    let preferred = preferred.iter().filter(|p| free.iter().any(|c| c.peer == **p)).copied();
-    for peer in preferred.chain(rank(&free, &holding)) {
-        if chosen.len() == max {
-            break;
-        }
-        if !chosen.contains(&peer) {
+    for peer in preferred {
+        if free.iter().any(|c| c.peer == peer) && !chosen.contains(&peer) {
             chosen.push(peer);
         }
     }
+    let (holding, free): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|c| chosen.contains(&c.peer));
+    chosen.extend(rank(&free, &holding));
+    chosen.truncate(max);
     Ok(chosen)
 }
 

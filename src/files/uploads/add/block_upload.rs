@@ -107,14 +107,12 @@ impl FileService {
         self.metrics.until_settled(min).await;
         let mut pin = Pin::new(Cid::default(), Timestamp::now());
         (pin.replication_min, pin.replication_max) = (min, max);
-        let mut allocations = self.metrics.allocate(&pin, &[], &options.user_allocations)?;
         let me = self.local.me;
-        if local
-            && !allocations.is_empty()
-            && !allocations.contains(&me)
-            && options.user_allocations.is_empty()
-        {
-            // The blocks will be on this peer, so it replaces the last allocation.
+        let stays_here = local && options.user_allocations.is_empty();
+        let preferred = if stays_here { &[me][..] } else { &options.user_allocations };
+        let mut allocations = self.metrics.allocate(&pin, &[], preferred)?;
+        if stays_here && !allocations.is_empty() && !allocations.contains(&me) {
+            // The blocks will be on this peer, even if it is no candidate.
             allocations.pop();
             allocations.push(me);
         }
