@@ -26,11 +26,11 @@ _ipfs_cluster_ctl_at() {
     'pin add')
         flags='--replication -r --replication-min --rmin --replication-max --rmax --allocations --allocs --name -n --mode --expire-in --metadata --no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --config -c --host -l --secret --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin rm')
-        flags='--no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --config -c --host -l --secret --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--unfetched --no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --config -c --host -l --secret --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin update')
         flags='--name -n --expire-in --no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --config -c --host -l --secret --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin ls')
-        flags='--filter --config -c --host -l --secret --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--filter --unfetched --config -c --host -l --secret --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'status')
         flags='--local --filter --config -c --host -l --secret --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'recover')

@@ -266,6 +266,7 @@ complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin add'" -l debug -s d 
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin add'" -l help -s h -d 'show help'
 
 # pin rm
+complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin rm'" -l unfetched -d 'instead of one CID: all failed pins of which nothing has ever arrived, and that replace nothing'
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin rm'" -l no-status -l ns -d 'print the pin without asking for its status'
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin rm'" -l wait -s w -d 'wait until the pin has reached its state on all its peers'
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin rm'" -l wait-limit -l wl -x -d 'with --wait: N peers are enough'
@@ -303,6 +304,7 @@ complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin update'" -l help -s 
 
 # pin ls
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin ls'" -l filter -x -a '(__fish_append , pin meta-pin clusterdag-pin shard-pin all)' -d 'types of pins: pin, meta-pin, clusterdag-pin, shard-pin, all'
+complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin ls'" -l unfetched -d 'only the failed pins that no board has ever had in full'
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin ls'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'take the API address and credentials from this peer\'s folder'
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin ls'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c ipfs-cluster-ctl -n "__ipfs_cluster_ctl_at 'pin ls'" -l secret -x -d 'cluster secret, for API addresses that end in /p2p/<peer id>'

@@ -1310,6 +1310,7 @@ complete -c pinfold -n "__pinfold_at 'pin add'" -l debug -s d -d 'log everything
 complete -c pinfold -n "__pinfold_at 'pin add'" -l help -s h -d 'show help'
 
 # pin rm
+complete -c pinfold -n "__pinfold_at 'pin rm'" -l unfetched -d 'instead of one CID: all failed pins of which nothing has ever arrived, and that replace nothing'
 complete -c pinfold -n "__pinfold_at 'pin rm'" -l no-status -l ns -d 'print the pin without asking for its status'
 complete -c pinfold -n "__pinfold_at 'pin rm'" -l wait -s w -d 'wait until the pin has reached its state on all its peers'
 complete -c pinfold -n "__pinfold_at 'pin rm'" -l wait-limit -l wl -x -d 'with --wait: N peers are enough'
@@ -1369,6 +1370,7 @@ complete -c pinfold -n "__pinfold_at 'pin import'" -F
 
 # pin ls
 complete -c pinfold -n "__pinfold_at 'pin ls'" -l filter -x -a '(__fish_append , pin meta-pin clusterdag-pin shard-pin all)' -d 'types of pins: pin, meta-pin, clusterdag-pin, shard-pin, all'
+complete -c pinfold -n "__pinfold_at 'pin ls'" -l unfetched -d 'only the failed pins that no board has ever had in full'
 complete -c pinfold -n "__pinfold_at 'pin ls'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'pin ls'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'pin ls'" -l https -s s -d 'use HTTPS'

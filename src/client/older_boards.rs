@@ -19,6 +19,8 @@ pub const SNAPSHOTS: Release = (0, 12);
 pub const ROLES: Release = (0, 13);
 /// The first release that merges a restore by path, and takes damaged archives.
 pub const MERGE: Release = (0, 14);
+/// The first release that lists and removes the pins that were never fetched.
+pub const UNFETCHED: Release = (0, 24);
 
 /// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
 /// never count as older.

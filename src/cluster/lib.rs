@@ -77,6 +77,7 @@ pub use pinfold_peer::pins::health::PinHealth;
 pub use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 pub use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
 pub use pinfold_peer::pins::unfetched::{PinPast, UnfetchedReason};
+pub use pinfold_peer::pins::{UnfetchedRemoval, NOT_PINNED};
 pub use pinfold_raft::journal::ExpiredPins;
 
 pub use peer_view::PeerView;
@@ -161,9 +162,9 @@ impl Cluster {
         naming.start();
         recovery.start();
         network.start();
-        pins.start();
         backup_jobs.start();
         let tasks = [
+            pins.start(),
             health.start(),
             metrics.start(),
             membership.start(),

@@ -29,6 +29,11 @@ macro_rules! forward {
 }
 
 impl<'a> PeerView<'a> {
+    /// Asks the connected IPFS nodes for the pins that this peer could not fetch.
+    pub fn ask_neighbours(self) {
+        self.0.tracker().ask_neighbours();
+    }
+
     forward! {
         accounts() -> &'a Arc<Accounts>;
         catch_up() -> BoxFuture<'a, Result<()>>;

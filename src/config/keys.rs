@@ -72,7 +72,8 @@ section! {
         /// pins.
         state_sync_interval: Duration = secs(300);
         /// How often to compare the pins with the IPFS node, and to retry those that are missing or failed. The embedded
-        /// node is compared only when its store has been opened.
+        /// node is compared only when its store has been opened. With the default, content that has never arrived is
+        /// retried less and less often.
         pin_recover_interval: Duration = secs(720);
         /// Default minimum number of copies of a pin; -1: a copy on every peer.
         replication_factor_min: i32 = -1, Zero;
@@ -424,6 +425,9 @@ section! {
         idle_timeout: Duration = secs(60);
         /// Maximum size of a request's headers.
         max_header_bytes: u32 = 4096, Unit("bytes");
+        /// List a pin only once the cluster holds its content, as Kubo does. For an ipfs-cluster that uses this proxy as
+        /// its IPFS node.
+        only_held_pins: bool = false, Optional;
         /// Additional headers to copy from the daemon's responses.
         extract_headers_extra: Vec<String> = Vec::new(), Optional, List;
         /// Path to request from the daemon to get its headers.

@@ -75,6 +75,15 @@ pub struct StoreUnavailable {
     pub is_opening: bool,
 }
 
+/// Where the first blocks of a pin are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    Local,
+    /// At a connected node.
+    Nearby,
+    Unknown,
+}
+
 #[derive(Clone, Debug)]
 pub struct PinTask {
     pub cid: Cid,
@@ -196,6 +205,10 @@ pub trait Ipfs: Send + Sync + 'static {
     /// The same, but it may leave the flush to the caller, so that many pins share one.
     async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
         self.pin(request, progress).await.map(|()| None)
+    }
+    /// Whether a pin would get ahead without a search. Asks only the connected nodes, and may fetch one block.
+    async fn probe(&self, _cid: &Cid, _mode: PinMode) -> Result<Availability> {
+        Ok(Availability::Unknown)
     }
     /// Pins content only if it is fully stored, fetching nothing, and returns whether it did. Nodes that
     /// implement [`Ipfs::set_wanted_content`] do not need this.

@@ -4,6 +4,7 @@
 //! leaves nothing behind and is counted.
 
 use super::unixfs::BlockGetter;
+use super::Availability;
 use super::{Block, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, StoreUnavailable};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -28,6 +29,8 @@ pub struct Script {
     pub blocks: HashMap<Cid, Bytes>,
     /// Pins that fail their verification until they are repaired.
     pub damaged: HashSet<Cid>,
+    /// The results of [`Ipfs::probe`].
+    pub available: HashMap<Cid, Availability>,
     /// Pinning one of these fails.
     pub failing: HashSet<Cid>,
     /// Pinning one of these waits until it is removed from this set.
@@ -112,6 +115,10 @@ impl Ipfs for ScriptedNode {
         }
         script.pins.insert(request.cid, request.mode);
         Ok(())
+    }
+
+    async fn probe(&self, cid: &Cid, _mode: PinMode) -> Result<Availability> {
+        Ok(self.up()?.available.get(cid).copied().unwrap_or(Availability::Unknown))
     }
 
     async fn verify(&self, cid: &Cid, _mode: PinMode) -> Result<bool> {

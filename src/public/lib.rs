@@ -243,6 +243,10 @@ impl PublicSource for PublicNode {
         Arc::new(search::SearchHandle::new(self, purpose))
     }
 
+    fn bitswap_for(&self, root: &Cid) -> Option<Bitswap> {
+        (!self.is_closed() && (self.policy)(root)).then(|| self.bitswap.clone())
+    }
+
     fn was_read(&self, cid: &Cid, block: &Bytes) {
         self.exposure.reveal_links(cid, block);
     }

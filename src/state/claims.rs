@@ -111,6 +111,8 @@ pub(super) struct Claims {
     /// Whether the claim that gave the record its name has ended.
     pub(super) needs_label: bool,
     has_lost_pin: bool,
+    /// Whether the CID is in the index of [replaced pins](super::replacement), or has to enter it.
+    pub(super) is_indexed: bool,
 }
 
 impl Transaction {
@@ -130,7 +132,15 @@ impl Claims {
     }
 
     pub(super) fn of(txn: &Transaction, record: Pin) -> Result<Claims> {
-        Ok(Claims { shares: ClaimShares::of(txn, &record)?, record, needs_label: false, has_lost_pin: false })
+        let is_indexed = record.replacements().next().is_some() && txn.speaks(version::REPLACEMENTS)?;
+        // A replaced claim gives the record its label only while there is no other.
+        Ok(Claims {
+            shares: ClaimShares::of(txn, &record)?,
+            record,
+            needs_label: is_indexed,
+            has_lost_pin: false,
+            is_indexed,
+        })
     }
 
     /// Puts these peers first among the holders.
@@ -192,6 +202,9 @@ impl Claims {
     /// Derives the record and stores it, or removes it if no claim is left.
     pub(super) fn store(mut self, txn: &mut Transaction) -> ApplyResult<Event> {
         let cid = self.record.cid;
+        if self.is_indexed {
+            super::replacement::update_index(txn, &self.record)?;
+        }
         self.shares.requests.take_if(|_| self.record.requests.is_empty());
         self.record.only_requested = self.shares.pin.is_none();
         let Some(copies) = self.shares.all().map(|share| share.copies).reduce(ReplicationFactors::highest)
@@ -249,7 +262,9 @@ impl Claims {
         let pin = &mut self.record;
         if let Some(added) = txn.first_added(&pin.cid)? {
             added.describe(pin);
-        } else if let Some(request) = pin.requests.first() {
+        } else if let Some(request) =
+            pin.requests.iter().min_by_key(|request| self.is_indexed && request.successor().is_some())
+        {
             pin.name.clone_from(&request.name);
             pin.metadata.clone_from(&request.metadata);
         } else {

@@ -57,6 +57,8 @@ pub(super) const FORMAT_15: u8 = 15;
 pub(super) const FORMAT_16: u8 = 16;
 /// Introduced with cluster version 18.
 pub(super) const FORMAT_17: u8 = 17;
+/// Introduced with cluster version 19.
+pub(super) const FORMAT_18: u8 = 18;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

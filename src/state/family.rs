@@ -18,6 +18,7 @@ use super::formation::FormationChange;
 use super::members::UpdateMember;
 use super::pins::PinChange;
 use super::public::PublicChange;
+use super::replacement::ReplacePin;
 use super::requests::RequestChange;
 use super::roster::RosterChange;
 use super::shared_address::AddressChange;
@@ -299,4 +300,6 @@ families! {
     Schedule(ScheduleChange),
     /// Change who may join automatically, or dissolve an empty cluster.
     Formation(FormationChange),
+    /// Keep a pin only until another has its copies.
+    Replace(Box<ReplacePin>),
 }

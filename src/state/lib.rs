@@ -37,6 +37,7 @@ pub mod pin;
 mod pins;
 pub mod public;
 mod query;
+pub mod replacement;
 mod requests;
 pub mod roster;
 #[cfg(test)]

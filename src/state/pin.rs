@@ -187,6 +187,7 @@ impl Pin {
         json
     }
 
+    /// A [replaced](super::replacement) pin becomes a plain one.
     pub fn from_json(json: &PinJson) -> Result<Pin> {
         let PinJson {
             replication_factor_min,
@@ -256,6 +257,7 @@ impl Pin {
             timestamp: timestamp.trunc(),
             requests: requests.iter().map(to_request).collect::<Result<_>>()?,
             only_requested: *only_requested && !requests.is_empty(),
-        })
+        }
+        .without_replacements())
     }
 }

@@ -157,6 +157,9 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
         if txn.speaks(version::LASTING_MARKS)? {
             pin.keep_mark(claims.shares.pin.and_then(|old| old.public));
         }
+        if claims.is_indexed {
+            pin.keep_mark(claims.record.replaced_mark());
+        }
         let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
         if claim || is_shared && txn.has_claims()? {
             claims.pin(pin);

@@ -113,9 +113,14 @@ impl Timer {
         match self.target {
             TimerTarget::Pin(StoredCid(cid)) => {
                 tree::move_added_expiry(txn, &cid, from, self.date)?;
-                let pin = txn.pin(&cid)?.filter(|pin| pin.expire_at.secs == from);
-                let Some(mut pin) = pin else { return Ok(None) };
-                pin.expire_at = Timestamp::from_secs(self.date);
+                let Some(mut pin) = txn.pin(&cid)? else { return Ok(None) };
+                let was_replaced =
+                    txn.speaks(version::REPLACEMENTS)? && pin.move_replaced_expiry(from, self.date);
+                if pin.expire_at.secs == from {
+                    pin.expire_at = Timestamp::from_secs(self.date);
+                } else if !was_replaced {
+                    return Ok(None);
+                }
                 txn.put_pin(&pin)?;
                 Ok(Some(Event::Pinned(Arc::new(pin))))
             }

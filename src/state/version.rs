@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 18;
+pub const SPOKEN: u16 = 19;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -80,10 +80,12 @@ pub const FORMATION: u16 = 17;
 pub const REMOVED_BY: u16 = 17;
 /// From this version on the cluster knows which of the scheduled backups are damaged.
 pub const BACKUP_FINDINGS: u16 = 18;
+/// From this version on a replaced pin stays until its successor has its copies.
+pub const REPLACEMENTS: u16 = 19;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 18] = [
+const RELEASES: [((u64, u64), u16); 19] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -102,6 +104,7 @@ const RELEASES: [((u64, u64), u16); 18] = [
     ((0, 21), BACKUP_SCHEDULE),
     ((0, 22), FORMATION),
     ((0, 23), BACKUP_FINDINGS),
+    ((0, 24), REPLACEMENTS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -244,8 +247,9 @@ mod tests {
             ("0.21.0", 16),
             ("0.22.0", 17),
             ("0.23.0", 18),
-            ("0.99.0+git", 18),
-            ("7.0.0", 18),
+            ("0.24.0", 19),
+            ("0.99.0+git", 19),
+            ("7.0.0", 19),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -1,7 +1,8 @@
 //! Batched flushes: of the embedded node before jobs write their records, and of the records themselves.
 
+use super::outcome::conclude;
 use super::queue::{Job, Op};
-use super::runner::{conclude, log_error, report, FinishedJob, Inner};
+use super::runner::{log_error, report, FinishedJob, Inner};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
@@ -47,12 +48,17 @@ impl Inner {
         staged.added.notify();
     }
 
+    fn expects_more_pins(&self) -> bool {
+        let (queue, staged) = (self.queue.lock(), self.staged_pins.jobs.lock());
+        queue.is_worth_batching(staged.iter().map(|(job, ..)| job), self.now())
+    }
+
     async fn gather(&self, op: Op) {
         let (began, mut count) = (Instant::now(), 0);
         loop {
             let has_grown = std::mem::replace(&mut count, self.staged(op).jobs.lock().len()) != count;
             let (expects_more, longest, pause) = match op {
-                Op::Pin => (self.queue.lock().waiting_pins() > 0, MAX_PIN_DELAY, PINS_POLL),
+                Op::Pin => (self.expects_more_pins(), MAX_PIN_DELAY, PINS_POLL),
                 Op::Unpin => (has_grown, MAX_UNPIN_DELAY, UNPINS_PAUSE),
             };
             if !expects_more || began.elapsed() >= longest {

@@ -120,6 +120,30 @@ impl TrackerRecord {
         self.achieved != AttemptOutcome::Intended && self.note().is_none()
     }
 
+    /// The obstacle, if the last attempt failed because nobody had the content.
+    pub(super) fn missing_content(&self) -> Option<FetchObstacle> {
+        let obstacle =
+            (self.achieved == AttemptOutcome::PinFailed).then(|| FetchObstacle::of(self.message()));
+        obstacle.filter(|obstacle| *obstacle != FetchObstacle::Other)
+    }
+
+    pub(super) fn has_never_arrived(&self) -> bool {
+        self.missing_content().is_some() && self.note().is_some()
+    }
+
+    /// Whether this attempt has come no further than the `earlier` one. The first sentence of an error says where it was stuck.
+    pub(super) fn repeats(&self, earlier: &TrackerRecord) -> bool {
+        let is_stuck_alike = self.missing_content() == Some(FetchObstacle::NoProvider)
+            || stall::was_cut_short(&self.error)
+                && earlier.missing_content() == Some(FetchObstacle::Incomplete)
+            || self.message().split(". ").next() == earlier.message().split(". ").next();
+        self.attempts > 1 && self.has_never_arrived() && earlier.has_never_arrived() && is_stuck_alike
+    }
+
+    pub(super) fn is_full_attempt(&self) -> bool {
+        self.attempts > 1 || !stall::was_cut_short(&self.error)
+    }
+
     fn note(&self) -> Option<&str> {
         self.error.rsplit_once(NOTE).map(|(_, note)| note)
     }
@@ -145,6 +169,19 @@ impl Inner {
 }
 
 impl Tracker {
+    /// Whether the last failed attempt at a pin has had its whole `pin_timeout`, or was not the first.
+    pub fn has_tried_fully(&self, key: &[u8]) -> Result<bool> {
+        let record = self.inner.record(key)?.filter(TrackerRecord::has_never_arrived);
+        Ok(record.is_some_and(|record| record.is_full_attempt()))
+    }
+
+    /// Records that another board may have had these pins, even if they are pinned again.
+    pub async fn note_lost(&self, keys: &[Vec<u8>]) -> Result<()> {
+        keys.iter().for_each(|key| self.inner.lost_copies.add(key));
+        let Some(last) = keys.last() else { return Ok(()) };
+        self.inner.lost_copies.flush(last).await
+    }
+
     /// As [`Tracker::fetch_histories`], but without waiting for a first attempt to fail: a pin that is
     /// allocated to this peer gets the history that such a failure would give it. `None` for a pin that may have
     /// been on this very peer. Blocking.

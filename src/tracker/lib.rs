@@ -2,7 +2,8 @@
 //!
 //! [`plan`] decides what to do from the pin, its allocation and the local record. [`queue`] orders and
 //! retries the work, and [`Tracker`] runs it. `schedule` decides when everything is compared with IPFS,
-//! `presence` tracks whether the node answers, and `damage` queues repairs.
+//! `presence` tracks whether the node answers, and `damage` queues repairs. `probing` and `dormancy`
+//! keep dead pins out of the way.
 //!
 //! # Invariants
 //! The local record of each CID lives in the state environment and
@@ -11,17 +12,20 @@
 //!
 //! # Tasks
 //! Separate tasks follow the state's events, dispatch the queue, flush the embedded node and listen for
-//! damage; each running pin or unpin is a task too. Three [workers](pinfold_base::worker) compare the records
-//! with the state and with IPFS, and flush them.
+//! damage; each running pin or unpin is a task too. [Workers](pinfold_base::worker) compare the records
+//! with the state and with IPFS, flush them, probe waiting pins and retry dormant ones.
 
 mod damage;
+mod dormancy;
 pub mod fingerprints;
 mod flushing;
 mod history;
 mod intents;
 mod lost_copies;
+mod outcome;
 pub mod plan;
 mod presence;
+mod probing;
 mod progress;
 pub mod queue;
 mod rows;

@@ -1,4 +1,5 @@
-//! The pins whose copies on this peer were already lost when failover took them away.
+//! The pins whose copies on this peer were already lost when failover took them away, and those that were
+//! lost with a board that this peer has removed.
 //!
 //! A pin's record goes with its allocation. Without this list, no board would then know that the cluster ever
 //! had the content, and a backup would take it for a pin that was never fetched. So the record stays until
@@ -12,6 +13,7 @@ use pinfold_base::runtime;
 use pinfold_state::store::{StateStore, Table};
 use std::collections::HashSet;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::Arc;
 
 /// A shorter file is not worth pruning.
@@ -22,11 +24,18 @@ pub(super) struct LostCopies {
     /// These share one flush, because a replaced disk adds all of its pins at once.
     unsaved: Mutex<HashSet<Fingerprint>>,
     store: Arc<dyn StateStore>,
+    /// Whether the file is known to list nothing.
+    is_empty: AtomicBool,
 }
 
 impl LostCopies {
     pub(super) fn new(file: Option<PathBuf>, store: Arc<dyn StateStore>) -> Arc<LostCopies> {
-        Arc::new(LostCopies { file: Mutex::new(file.map(FingerprintFile)), unsaved: Mutex::default(), store })
+        Arc::new(LostCopies {
+            file: Mutex::new(file.map(FingerprintFile)),
+            unsaved: Mutex::default(),
+            store,
+            is_empty: false.into(),
+        })
     }
 
     pub(super) fn add(&self, key: &[u8]) {
@@ -48,6 +57,7 @@ impl LostCopies {
             if file.count()? > MIN_PRUNED.max(2 * self.store.count(Table::Pins)) {
                 self.drop_unpinned(file)?;
             }
+            self.is_empty.store(false, Relaxed);
             file.append_durably(&Vec::from_iter(added.iter().copied()))?;
         }
         self.unsaved.lock().retain(|key| !added.contains(key));
@@ -61,6 +71,27 @@ impl LostCopies {
             kept.extend(Some(Fingerprint::of(&key)).filter(|key| listed.contains(key)));
         }
         file.replace(&kept)
+    }
+
+    /// Lets CIDs that were unpinned start afresh.
+    pub(super) async fn forget(self: &Arc<Self>, unpinned: &[Vec<u8>]) -> Result<()> {
+        if unpinned.is_empty() || self.is_empty.load(Relaxed) {
+            return Ok(());
+        }
+        let (list, gone) =
+            (self.clone(), unpinned.iter().map(|key| Fingerprint::of(key)).collect::<HashSet<_>>());
+        runtime::unblock(move || {
+            let Some(file) = &*list.file.lock() else { return Ok(()) };
+            let (forgotten, kept): (Vec<_>, Vec<_>) =
+                file.read()?.into_iter().partition(|key| gone.contains(key));
+            list.is_empty.store(kept.is_empty(), Relaxed);
+            if forgotten.is_empty() {
+                Ok(())
+            } else {
+                file.replace(&kept)
+            }
+        })
+        .await
     }
 
     /// Whether each of these pins is listed. Blocking.
@@ -95,5 +126,7 @@ mod tests {
         list.add(&keys[0]);
         smol::block_on(list.flush(&keys[0])).unwrap();
         assert_eq!(list.among(&keys[..3]).unwrap(), [true, true, false]);
+        smol::block_on(list.forget(&keys[..1])).unwrap();
+        assert_eq!(list.among(&keys[..2]).unwrap(), [false, true]);
     }
 }

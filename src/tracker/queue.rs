@@ -10,10 +10,14 @@
 //! releases its worker when others wait, and continues *parked*. When too many are parked and a first attempt
 //! waits, the pin parked longest is cancelled and backs off, provided that it has run for [`FAIR_MS`].
 //!
+//! A pin that a probe has found here or nearby is *promoted* to one of two further FIFOs. Local pins have
+//! workers of their own, and nearby ones do not wait for workers that are searching.
+//!
 //! An abandoned call (cancelled, timed out or disconnected) may still take effect: a daemon notices late, and
 //! may finish it even after the next call. A later success on that CID is therefore provisional. The job
 //! *settles*: it releases its worker, and IPFS is rechecked until [`AFTERMATH_MS`] has passed.
 
+use pinfold_ipfs::Availability;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 /// Hard limit on queued and running CIDs, to bound memory. A later scan of the state finds the rest.
@@ -32,6 +36,10 @@ pub const MAX_PARKED: usize = 64;
 pub const FAIR_MS: u64 = 5_000;
 /// Most failed CIDs that wait for their next try; the periodic recover finds the others.
 pub const MAX_RETRIES: usize = 10_000;
+/// Promoted pins that may wait, even in a full queue.
+pub const MAX_PROMOTED: usize = 1_024;
+/// How long a stall is remembered. A pin reports one every second.
+const STALL_MEMORY_MS: u64 = 3_000;
 /// First wait after a failure, milliseconds; doubles with every attempt.
 pub const RETRY_FIRST_MS: u64 = 10_000;
 /// Longest wait between two attempts, milliseconds.
@@ -69,9 +77,29 @@ pub struct PendingOp {
     pub settling: bool,
     /// It waits only for a flush, without a worker.
     pub staged: bool,
+    pub availability: Availability,
 }
 
 impl PendingOp {
+    fn waiting(op: Op, priority: bool, attempt: u32, since: u64) -> PendingOp {
+        PendingOp {
+            op,
+            running: false,
+            priority,
+            attempt,
+            ticket: 0,
+            since,
+            parked: false,
+            settling: false,
+            staged: false,
+            availability: Availability::Unknown,
+        }
+    }
+
+    pub fn can_be_promoted(&self) -> bool {
+        self.is_waiting_pin() && self.availability == Availability::Unknown
+    }
+
     /// Whether this is a pin that has not started yet.
     pub fn is_waiting_pin(&self) -> bool {
         self.op == Op::Pin && !self.running && !self.settling
@@ -144,6 +172,8 @@ pub struct JobQueue {
     counts: JobCounts,
     /// Pins handed out so far, for [`RETRY_SHARE`].
     handed_out: u64,
+    /// When a pin last reported that it makes no progress.
+    stalled_at: Option<u64>,
     overflowed: bool,
 }
 
@@ -152,6 +182,8 @@ type Fifo = VecDeque<(Key, u64)>;
 
 #[derive(Debug, Default)]
 struct PriorityQueues {
+    local: Fifo,
+    nearby: Fifo,
     priority: Fifo,
     normal: Fifo,
     priority_again: Fifo,
@@ -161,7 +193,12 @@ struct PriorityQueues {
 
 #[derive(Debug, Default)]
 struct JobCounts {
+    /// Running pins that were not promoted.
     running_pins: usize,
+    running_local: usize,
+    running_nearby: usize,
+    /// Queued pins that were promoted.
+    promoted: usize,
     running_unpins: usize,
     parked: usize,
     /// Queued first attempts.
@@ -176,6 +213,9 @@ impl JobCounts {
         match (p.op, p.running) {
             _ if p.settling || p.staged => None,
             (Op::Pin, true) if p.parked => Some(&mut self.parked),
+            (Op::Pin, true) if p.availability == Availability::Local => Some(&mut self.running_local),
+            (Op::Pin, true) if p.availability == Availability::Nearby => Some(&mut self.running_nearby),
+            (Op::Pin, false) if p.availability != Availability::Unknown => Some(&mut self.promoted),
             (Op::Pin, true) => Some(&mut self.running_pins),
             (Op::Pin, false) if p.attempt > 1 => Some(&mut self.again),
             (Op::Pin, false) => Some(&mut self.fresh),
@@ -216,6 +256,7 @@ impl JobQueue {
             next_ticket: 1,
             counts: JobCounts::default(),
             handed_out: 0,
+            stalled_at: None,
             overflowed: false,
         }
     }
@@ -235,22 +276,7 @@ impl JobQueue {
         if self.pending.get(&key).is_some_and(|p| p.running && !p.staged && p.op != op) {
             self.give_up(&key, now);
         }
-        self.cancel(&key);
-        let ticket = self.next_ticket;
-        self.next_ticket += 1;
-        let pending = PendingOp {
-            op,
-            running: false,
-            priority,
-            attempt,
-            ticket,
-            since: now,
-            parked: false,
-            settling: false,
-            staged: false,
-        };
-        self.counts.add(&pending);
-        self.pending.insert(key.clone(), pending);
+        let ticket = self.insert(&key, PendingOp::waiting(op, priority, attempt, now));
         let line = match (op, attempt > 1, priority) {
             (Op::Unpin, _, _) => &mut self.lines.unpins,
             (Op::Pin, false, true) => &mut self.lines.priority,
@@ -261,6 +287,51 @@ impl JobQueue {
         line.push_back((key, ticket));
         Self::sweep(line, &self.pending, 2 * MAX_QUEUED);
         EnqueueResult::Queued
+    }
+
+    /// Returns the new ticket.
+    fn insert(&mut self, key: &Key, mut pending: PendingOp) -> u64 {
+        self.cancel(key);
+        pending.ticket = self.next_ticket;
+        self.next_ticket += 1;
+        self.counts.add(&pending);
+        self.pending.insert(key.clone(), pending);
+        pending.ticket
+    }
+
+    /// Lets a pin pass those that may need a search, and queues it as `attempt` if it was not waiting. An
+    /// urgent one passes the promoted pins too. Returns whether anything changed.
+    pub fn promote(
+        &mut self,
+        key: Key,
+        availability: Availability,
+        attempt: u32,
+        is_urgent: bool,
+        now: u64,
+    ) -> bool {
+        let known =
+            self.pending.get(&key).copied().unwrap_or(PendingOp::waiting(Op::Pin, true, attempt, now));
+        if availability == Availability::Unknown
+            || !known.can_be_promoted()
+            || self.counts.promoted >= MAX_PROMOTED
+        {
+            return false;
+        }
+        let ticket = self.insert(&key, PendingOp { availability, ..known });
+        let line =
+            if availability == Availability::Local { &mut self.lines.local } else { &mut self.lines.nearby };
+        line.insert(if is_urgent { 0 } else { line.len() }, (key, ticket));
+        Self::sweep(line, &self.pending, 2 * MAX_PROMOTED);
+        true
+    }
+
+    /// Makes a waiting pin the next of those that may need a search.
+    pub fn hurry(&mut self, key: &Key) {
+        if let Some(known) = self.pending.get(key).copied().filter(PendingOp::can_be_promoted) {
+            let ticket = self.insert(key, known);
+            self.lines.priority.push_front((key.clone(), ticket));
+            Self::sweep(&mut self.lines.priority, &self.pending, 2 * MAX_QUEUED);
+        }
     }
 
     /// Forgets a CID: what waits is dropped, what runs is cancelled.
@@ -274,38 +345,65 @@ impl JobQueue {
     /// The next job, if a worker is free: unpins have workers of their own, first attempts and priority pins
     /// go first.
     pub fn take(&mut self, now: u64) -> Option<Job> {
-        if self.counts.running_unpins < self.limits.unpins {
-            if let Some(job) = Self::next(&mut self.lines.unpins, &mut self.pending, now) {
-                self.counts.running_unpins += 1;
-                return Some(job);
-            }
-        }
-        if self.counts.running_pins >= self.limits.pins {
-            return None;
-        }
-        let parking_full = self.is_parking_full();
-        let PriorityQueues { priority, normal, priority_again, again, .. } = &mut self.lines;
+        let (counts, workers) = (&self.counts, self.limits.pins);
+        let is_free = counts.running_pins + counts.running_nearby < workers;
+        let is_free_for_nearby = is_free || self.has_stalled(now) && counts.running_nearby < workers;
         // A retry is likely to stall again, and would keep its worker if it cannot be parked.
-        let turn = if parking_full { 1 } else { (self.handed_out + 1) % RETRY_SHARE };
-        let order = match turn {
+        let turn = if self.is_parking_full() { 1 } else { (self.handed_out + 1) % RETRY_SHARE };
+        let PriorityQueues { local, nearby, priority, normal, priority_again, again, unpins } =
+            &mut self.lines;
+        let first = [
+            (unpins, counts.running_unpins < self.limits.unpins),
+            (local, counts.running_local < workers),
+            (nearby, is_free_for_nearby),
+        ];
+        let rest = match turn {
             0 => [priority_again, again, priority, normal],
             _ => [priority, normal, priority_again, again],
         };
-        let job = order.into_iter().find_map(|line| Self::next(line, &mut self.pending, now))?;
-        match job.attempt > 1 {
-            true => self.counts.again -= 1,
-            false => self.counts.fresh -= 1,
-        }
-        self.counts.running_pins += 1;
-        self.handed_out += 1;
+        let mut open =
+            first.into_iter().chain(rest.map(|line| (line, is_free))).filter(|(_, is_open)| *is_open);
+        let job = open.find_map(|(line, _)| Self::next(line, &mut self.pending, &mut self.counts, now))?;
+        self.handed_out += u64::from(job.op == Op::Pin);
         Some(job)
+    }
+
+    /// Whether some pin is making no progress.
+    pub fn has_stalled(&self, now: u64) -> bool {
+        self.stalled_at.is_some_and(|at| now < at + STALL_MEMORY_MS)
+    }
+
+    /// Whether there are more pins than workers.
+    pub fn is_busy(&self) -> bool {
+        self.overflowed || self.running_pins() + self.waiting_pins() > self.limits.pins
+    }
+
+    /// Whether pins wait that were never tried.
+    pub fn has_untried(&self) -> bool {
+        self.overflowed || self.counts.fresh > 0
+    }
+
+    /// Whether more pins are about to finish, so that the staged ones should wait to share a flush with them.
+    /// An upload does not wait for a large import.
+    pub fn is_worth_batching<'a>(&self, mut staged: impl Iterator<Item = &'a Job>, now: u64) -> bool {
+        let is_local = |job: &Job| self.get(&job.key).is_some_and(|p| p.availability == Availability::Local);
+        let is_upload_waiting =
+            self.waiting_pins() > MAX_PROMOTED && self.lines.local.is_empty() && staged.any(is_local);
+        !is_upload_waiting && (self.counts.promoted > 0 || self.waiting_pins() > 0 && !self.has_stalled(now))
+    }
+
+    pub fn promoted(&self) -> usize {
+        self.counts.promoted
     }
 
     /// A running pin has made no progress for a while: when others wait, it gives up its worker.
     pub fn stall(&mut self, job: &Job, now: u64) -> StallAction {
+        self.stalled_at = Some(now);
         let full = self.is_parking_full();
         // A parked pin is evicted only for a first attempt; retries can wait.
-        if self.waiting_pins() == 0 || full && (self.counts.fresh == 0 || !self.is_oldest_due(now)) {
+        if self.waiting_pins() == 0
+            || full && (self.counts.fresh + self.counts.promoted == 0 || !self.is_oldest_due(now))
+        {
             return StallAction::Stays;
         }
         match self.pending.get_mut(&job.key) {
@@ -360,12 +458,18 @@ impl JobQueue {
         }
     }
 
-    fn next(line: &mut Fifo, pending: &mut HashMap<Key, PendingOp>, now: u64) -> Option<Job> {
+    fn next(
+        line: &mut Fifo,
+        pending: &mut HashMap<Key, PendingOp>,
+        counts: &mut JobCounts,
+        now: u64,
+    ) -> Option<Job> {
         while let Some((key, ticket)) = line.pop_front() {
             if let Some(p) = pending.get_mut(&key) {
                 if p.ticket == ticket && !p.running {
-                    p.running = true;
-                    p.since = now;
+                    counts.remove(p);
+                    (p.running, p.since) = (true, now);
+                    counts.add(p);
                     return Some(Job { key, op: p.op, attempt: p.attempt, ticket });
                 }
             }
@@ -502,7 +606,7 @@ impl JobQueue {
     }
 
     pub fn running_pins(&self) -> usize {
-        self.counts.running_pins
+        self.counts.running_pins + self.counts.running_local + self.counts.running_nearby
     }
 
     /// CIDs waiting or running.
@@ -517,7 +621,7 @@ impl JobQueue {
 
     /// Waiting pins (the `pinqueue` metric).
     pub fn waiting_pins(&self) -> usize {
-        self.counts.fresh + self.counts.again
+        self.counts.fresh + self.counts.again + self.counts.promoted
     }
 
     /// Pins that have neither failed nor stalled; `None` while there are more than the queue holds.

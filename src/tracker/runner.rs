@@ -11,12 +11,15 @@
 //! index and so trigger no flush there; a worker in [`flushing`] flushes them.
 
 use super::damage::{self, UnreportedDamage};
+use super::dormancy::{Dormancy, RetryRound};
 use super::flushing::{self, RecordFlush, StagedJobs};
 use super::history::Continuity;
 use super::intents::Intents;
 use super::lost_copies::LostCopies;
+use super::outcome::conclude;
 use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
 use super::presence::{NodePresence, Outage};
+use super::probing::{self, ProbePass, ProbeRequests};
 use super::progress::ProgressTable;
 use super::queue::{EnqueueResult, Job, JobOutcome, JobQueue, Key, Op, PendingOp, QueueLimits, StallAction};
 use super::rows::{row, RowReader, StatusRow};
@@ -27,13 +30,12 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::meter;
 use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_base::types::{StatusFilter, TrackerStatus};
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
-use pinfold_ipfs::stall::NO_PROVIDER;
+use pinfold_ipfs::stall::{CUT_SHORT, INCOMPLETE, NO_PROVIDER};
 use pinfold_ipfs::{Ipfs, IpfsPin, PendingWrite, PinTask, StoreUnavailable};
 use pinfold_state::store::{StateStore, Table, WriteBatch};
 use pinfold_state::tree::{Lookup as _, StoredCid, Tree};
@@ -102,11 +104,13 @@ pub(super) struct Inner {
     flood: Mutex<Option<(Instant, Instant)>>,
     pub(super) progress_table: ProgressTable,
     /// The number of successful pins; `pinned_news` signals an increase.
-    pinned: std::sync::atomic::AtomicU64,
-    pinned_news: Notify,
+    pub(super) pinned: std::sync::atomic::AtomicU64,
+    pub(super) pinned_news: Notify,
     /// Notified when a pin fails for lack of space.
-    out_of_space: Notify,
+    pub(super) out_of_space: Notify,
     pub(super) intents: Intents,
+    pub(super) dormancy: Dormancy,
+    pub(super) probes: ProbeRequests,
     pub(super) lost_copies: Arc<LostCopies>,
     pub(super) continuity: Continuity,
     pub(super) log_end: Applied,
@@ -151,6 +155,11 @@ impl Tracker {
         let [pins, unpins] =
             [Op::Pin, Op::Unpin].map(|op| runtime::spawn(flushing::flush_staged(inner.clone(), op)));
         inner.tasks.lock().extend([follow, dispatch, keep, sync, flush, listen, pins, unpins]);
+        inner.tasks.lock().extend([
+            runtime::spawn(probing::probe_recent(inner.clone())),
+            workers.start(ProbePass { inner: inner.clone(), has_found: false }),
+            workers.start(RetryRound(inner.clone())),
+        ]);
         tracker
     }
 
@@ -183,6 +192,8 @@ impl Tracker {
             queued: config.max_pin_queue_size as usize,
         };
         let inner = Arc::new(Inner {
+            dormancy: Dormancy::new(&cluster, folder.as_deref()),
+            probes: ProbeRequests::new(),
             lost_copies: LostCopies::new(folder.map(|folder| folder.join("lost-copies")), store.clone()),
             continuity: Continuity::new(&*store),
             me,
@@ -286,6 +297,8 @@ impl Tracker {
         self.verify_briefly(*cid).await;
         let key = cid.to_bytes();
         self.inner.requeue(&key, ScanKind::Everything)?;
+        self.inner.queue.lock().hurry(&key);
+        self.inner.probe_soon(&key);
         self.inner.wake();
         self.inner.row_of(key).map(|(row, _)| row)
     }
@@ -298,7 +311,12 @@ impl Tracker {
         if let Some(node) = self.inner.ipfs.embedded() {
             node.find_incomplete(Pace::Full).await?;
         }
-        scan::repair(&self.inner, Some(&found)).await
+        scan::repair(&self.inner, Some(&found)).await?;
+        self.ask_neighbours();
+        if self.inner.cursor.lock().refused.is_some() {
+            self.retry_dormant();
+        }
+        Ok(())
     }
 
     /// Whether this peer holds a CID allocated to it, according to its records. `None` while that is pending
@@ -447,6 +465,7 @@ impl Inner {
                 self.put_record(key, Some(&TrackerRecord::failed(AttemptOutcome::Missing, now, 0, "")))?;
             }
             Correction::Held(mode) => {
+                self.dormancy.note_late_arrival(key);
                 self.queue.lock().forget_retry(key);
                 self.put_record(key, Some(&TrackerRecord::pinned(mode, now)))?;
             }
@@ -511,6 +530,12 @@ impl Inner {
             Action::Pin => (Op::Pin, AttemptOutcome::PinFailed),
             Action::Unpin => (Op::Unpin, AttemptOutcome::UnpinFailed),
         };
+        if scan == ScanKind::Due
+            && op == Op::Pin
+            && record.as_ref().is_some_and(|record| self.leave_dormant(record))
+        {
+            return Ok(None);
+        }
         // A pin that a comparison found missing is repaired by the next comparison, or along with the failed
         // pins.
         let settled = |r: TrackerRecord| match r.achieved {
@@ -521,13 +546,16 @@ impl Inner {
         if scan == ScanKind::Unsettled && record.is_some_and(settled) {
             return Ok(None);
         }
+        if attempts == 0 {
+            self.probes.note_news();
+        }
         let priority = pin.as_ref().is_some_and(|p| self.is_priority(p, attempts));
         Ok(Some(self.offer(key, op, priority, attempts.saturating_add(1))))
     }
 
     /// Queues a retry that is due, or reschedules it if the queue is full.
     fn retry(&self, key: &[u8]) -> Result<()> {
-        if self.requeue(key, ScanKind::Everything)? == Some(EnqueueResult::Full) {
+        if self.requeue(key, ScanKind::Due)? == Some(EnqueueResult::Full) {
             let attempts = self.record(key)?.map_or(1, |r| r.attempts);
             self.queue.lock().retry_later(key.to_vec(), attempts, self.now());
         }
@@ -546,6 +574,11 @@ impl Inner {
                         // external unpin, and otherwise costs one call. The record stays until the job ends,
                         // so that an unpin that comes first knows there is something to remove.
                         self.offer(&key, Op::Pin, self.is_priority(pin, 0), 1);
+                        if events.len() > probing::MAX_RECENT {
+                            self.probes.note_news();
+                        } else {
+                            self.probe_soon(&key);
+                        }
                     } else {
                         self.leave(&key)?;
                     }
@@ -559,12 +592,17 @@ impl Inner {
                         // It left and came back before the unpin had its turn.
                         self.offer(&key, Op::Pin, self.is_priority(pin, 0), 1);
                     } else {
-                        if self.record(&key)?.is_none() {
+                        let record = self.record(&key)?;
+                        if record.is_none() {
                             // Its earlier holders may have had it.
                             self.continuity.interrupt();
                         }
-                        // Leave an existing copy or a pending job alone.
-                        self.requeue(&key, ScanKind::Unsettled)?;
+                        // Leave an existing copy or a pending job alone. A dormant pin may have become public.
+                        let is_dormant = record.is_some_and(|record| self.is_dormant(&record));
+                        self.requeue(
+                            &key,
+                            if is_dormant { ScanKind::Everything } else { ScanKind::Unsettled },
+                        )?;
                     }
                 }
                 Event::Unpinned(pin) | Event::Expired(pin) => {
@@ -621,6 +659,9 @@ async fn follow(inner: Arc<Inner>, events: async_channel::Receiver<Event>) {
             }
         };
         inner.wake();
+        let unpinned = batch.iter().filter(|event| matches!(event, Event::Unpinned(_) | Event::Expired(_)));
+        let unpinned = Vec::from_iter(unpinned.filter_map(Event::pin).map(|pin| cid::key(&pin.cid)));
+        report(inner.lost_copies.forget(&unpinned).await);
         if scan {
             scan::adopt(&inner).await;
             report(scan::catch_up(&inner).await);
@@ -860,6 +901,9 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
                 queue.moves(job);
                 continue;
             }
+            if queue.has_untried() {
+                inner.probes.note_stall();
+            }
             queue.stall(job, now)
         };
         match stall {
@@ -922,7 +966,7 @@ impl Inner {
 
     /// Handles a confirmed result. An unpin keeps its record until the result is final, so that even after a
     /// restart the tracker knows there may be something to unpin.
-    fn settle(&self, job: &Job) -> Result<()> {
+    pub(super) fn settle(&self, job: &Job) -> Result<()> {
         let mut queue = self.queue.lock();
         if queue.settle(job, self.now()) != JobOutcome::Done || job.op == Op::Pin {
             return Ok(());
@@ -937,8 +981,13 @@ impl Inner {
 
     /// Cancels a parked pin to make room for a first attempt.
     fn give_up(&self, job: &Job) {
+        let part = if self.progress_table.read(&job.key) > 0 {
+            format!(" for the rest {INCOMPLETE}pin")
+        } else {
+            String::new()
+        };
         let words = format!(
-            "{NO_PROVIDER}, or no progress, while other pins were waiting: it will be retried soon. Start or \
+            "{NO_PROVIDER}{part}, or no progress, {CUT_SHORT}: it will be retried soon. Start or \
              connect a node that has it"
         );
         self.queue.lock().give_up(&job.key, self.now());
@@ -951,59 +1000,7 @@ impl Inner {
     }
 }
 
-/// Writes the record of a job that ended, unless a newer operation replaced it meanwhile.
-pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<FinishedJob>) -> Result<()> {
-    // Held until the record is written: a report of damage must not be overwritten by the job that it
-    // replaces.
-    let mut queue = inner.queue.lock();
-    if !queue.is_current(job) {
-        return Ok(());
-    }
-    let failed = result.is_err();
-    if job.op == Op::Pin {
-        meter::PINS.add(1);
-        meter::PIN_ERRORS.add(u64::from(failed));
-    }
-    let written = match result {
-        Ok(FinishedJob::Pinned(mode)) => {
-            inner.pinned.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            inner.pinned_news.notify();
-            inner.put_record(&job.key, Some(&TrackerRecord::pinned(mode, Timestamp::now())))
-        }
-        // Keep the record, which the following event needs in order to unpin.
-        Ok(FinishedJob::Obsolete) => Ok(()),
-        Ok(FinishedJob::Unpinned) => {
-            drop(queue);
-            return inner.settle(job);
-        }
-        Err(error) => {
-            let achieved = match (job.op, inner.record(&job.key)) {
-                (Op::Unpin, _) => AttemptOutcome::UnpinFailed,
-                (Op::Pin, Ok(Some(record))) if record.is_damaged() => AttemptOutcome::Damaged,
-                (Op::Pin, _) => AttemptOutcome::PinFailed,
-            };
-            if error.kind() == Kind::Full {
-                inner.out_of_space.notify();
-            }
-            log::warn!(target: "pintracker", "{}: attempt {} failed: {error}", name(&job.key), job.attempt);
-            let mut record = TrackerRecord::failed(achieved, Timestamp::now(), job.attempt, error.message());
-            if achieved != AttemptOutcome::Damaged {
-                record.error.extend(inner.failure_note(&job.key));
-            }
-            inner.put_record(&job.key, Some(&record))
-        }
-    };
-    // Free the worker even if writing the record failed. The job is then retried.
-    let now = inner.now();
-    if !failed && written.is_ok() {
-        queue.settle(job, now);
-    } else if queue.finish(job) {
-        queue.retry_later(job.key.clone(), job.attempt, now);
-    }
-    written
-}
-
-fn name(key: &[u8]) -> String {
+pub(super) fn name(key: &[u8]) -> String {
     Cid::try_from(key).map_or_else(|_| "a damaged CID".into(), |c| c.to_string())
 }
 

@@ -17,7 +17,7 @@ use super::queue::{EnqueueResult, Key};
 use super::rows::{StatusRow, TableReader};
 use super::runner::{start_jobs, Inner};
 use cid::Cid;
-use futures::StreamExt;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::text::counted;
@@ -44,6 +44,8 @@ const LISTED_PAGE: usize = 1_000;
 pub(super) enum ScanKind {
     /// Work that has not been attempted yet; failures wait for their back-off.
     Unsettled,
+    /// Also failures, except those that are [dormant](super::dormancy).
+    Due,
     /// All outstanding work, including failures.
     Everything,
 }
@@ -54,7 +56,7 @@ pub(super) struct ScanCursor {
     /// The table and key after which [`catch_up`] found the queue full.
     unsettled: Option<(Table, Option<Key>)>,
     /// The pin after which [`repair`] found the queue full. Resuming there gives every failure its turn.
-    refused: Option<Key>,
+    pub(super) refused: Option<Key>,
 }
 
 /// The IPFS pins that we have records of, as 8-byte hashes. Foreign pins are left out, as there may be any
@@ -184,6 +186,27 @@ impl Inner {
     }
 }
 
+/// The keys of a table after `after` that pass a test, which runs on the blocking pool.
+pub(super) fn keys_where(
+    inner: &Arc<Inner>,
+    table: Table,
+    after: Option<Key>,
+    test: impl Fn(&Inner, &[u8]) -> Result<bool> + Copy + Send + 'static,
+) -> BoxStream<'static, Result<Key>> {
+    let inner = inner.clone();
+    let pages = stream::try_unfold(after, move |after| {
+        let inner = inner.clone();
+        runtime::unblock(move || -> Result<_> {
+            let rows = inner.store.scan(table, after.as_deref(), PAGE)?;
+            let keys = rows.iter().filter_map(|(key, _)| {
+                test(&inner, key).map(|passes| passes.then(|| key.clone())).transpose()
+            });
+            Ok(rows.last().map(|(last, _)| (stream::iter(Vec::from_iter(keys)), Some(last.clone()))))
+        })
+    });
+    pages.try_flatten().boxed()
+}
+
 /// Records the wanted pins that IPFS already has, so that only the rest is queued. After a migration from
 /// another cluster, it has nearly all of them. If the node does not answer, the next comparison does this.
 pub(super) async fn adopt(inner: &Arc<Inner>) {
@@ -280,7 +303,8 @@ async fn compare(
     }
 }
 
-/// Compares with IPFS, then queues all outstanding work. Sends each queued pin to `found`.
+/// Compares with IPFS, then queues all outstanding work. A user who asks for that gets each queued pin through
+/// `found`, and only then are dormant pins included.
 pub(super) async fn repair(
     inner: &Arc<Inner>,
     found: Option<&async_channel::Sender<StatusRow>>,
@@ -294,10 +318,10 @@ pub(super) async fn retry(
     inner: &Arc<Inner>,
     found: Option<&async_channel::Sender<StatusRow>>,
 ) -> Result<()> {
-    let mut after = None;
+    let (scan, mut after) = (found.map_or(ScanKind::Due, |_| ScanKind::Everything), None);
     loop {
         let worker = inner.clone();
-        let page = runtime::unblock(move || worker.page(Table::Local, after, ScanKind::Everything)).await?;
+        let page = runtime::unblock(move || worker.page(Table::Local, after, scan)).await?;
         start_jobs(inner);
         after = page.last;
         if after.is_none() {
@@ -314,7 +338,7 @@ pub(super) async fn retry(
     for (mut after, until) in ranges {
         loop {
             let (worker, from) = (inner.clone(), after);
-            let page = runtime::unblock(move || worker.page(Table::Pins, from, ScanKind::Everything)).await?;
+            let page = runtime::unblock(move || worker.page(Table::Pins, from, scan)).await?;
             if let Some(cursor) = page.full {
                 inner.cursor.lock().refused.get_or_insert(cursor.unwrap_or_default());
             }

@@ -11,6 +11,7 @@ use pinfold_base::types::{WorkerState, WorkerStatus};
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::scripted::ScriptedNode;
+use pinfold_ipfs::Availability;
 use pinfold_ipfs::StoreUnavailable;
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{StateStore, Table, WriteBatch};
@@ -598,6 +599,20 @@ fn pins_that_nobody_has_do_not_delay_the_others() {
     let began = Instant::now();
     bench.wait("all that somebody has", || bench.ipfs.script().pins.len() == 340);
     testkit::assert_in_time!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+}
+
+#[test]
+fn beside_a_daemon_available_pins_pass_the_dead_ones() {
+    let bench = Bench::new(PinTrackerSection { max_pin_queue_size: 400, ..config() });
+    bench.ipfs.script().searching = true;
+    bench.ipfs.script().hanging.extend((0..500).map(cid));
+    bench.ipfs.script().available.extend([(cid(500), Availability::Nearby), (cid(501), Availability::Local)]);
+    (0..500).for_each(|n| drop(bench.pin(n, PinMode::Recursive)));
+    for n in [500, 501] {
+        bench.pin(n, PinMode::Recursive);
+        bench.wait_status(n, TrackerStatus::Pinned);
+    }
+    assert!(bench.tracker.waiting_pins() > 300);
 }
 
 #[test]

@@ -142,12 +142,15 @@ mod members {
 mod pins {
     mod acknowledgements;
     mod bulk_import;
+    mod dead_pins;
     mod events;
     mod fresh_writes;
     mod import;
     mod names;
     mod partial_archives;
     mod pin_life;
+    mod replacement_search;
+    mod replacing;
     mod resumed_uploads;
     mod search;
     mod three_states;

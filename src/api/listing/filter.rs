@@ -67,7 +67,7 @@ impl RequestFilter {
             })
     }
 
-    /// The creation times of a pin's matching requests. Older versions of a name are never listed.
+    /// The creation times of a pin's matching requests. Older versions of a name are never listed, and replaced pins only in a search.
     pub(super) fn of(&self, pin: &Pin, pins: &PinView) -> Vec<Timestamp> {
         if self.only_marked && pin.mark() != Some(true) {
             return Vec::new();
@@ -77,7 +77,10 @@ impl RequestFilter {
         let is_own = !pin.only_requested && !is_listed_as_file;
         let own = (is_own || self.files_of.is_some() && pins.is_listed_entry(pin))
             .then(|| (&pin.name, &pin.metadata, pin.created()));
-        let in_force = pin.requests.iter().filter(|request| !request.is_replaced());
+        let in_force = pin
+            .requests
+            .iter()
+            .filter(|request| !request.is_replaced() || self.searches_cids && request.successor().is_some());
         let asked = in_force.map(|request| (&request.name, &request.metadata, request.created));
         let all = own.into_iter().chain(asked);
         all.filter(|(name, metadata, at)| self.takes(name, metadata, *at) || self.matches_cid(pin))

@@ -1,6 +1,6 @@
 // What can be done with one pin, or with several.
 
-import { ask, changed, reasonOf } from "./common.js";
+import { ask, changed, make, reasonOf } from "./common.js";
 import { browse } from "./browse.js";
 import { copyText } from "./clipboard.js";
 import { agreed, attempt, showError, toast } from "./controls.js";
@@ -9,7 +9,7 @@ import { publishName } from "./ipns.js";
 import { share } from "./links.js";
 import { named } from "./names.js";
 import { changePins } from "./pin-form.js";
-import { called, isComplete, titleOf } from "./pin-labels.js";
+import { called, isComplete, pinCount, titleOf } from "./pin-labels.js";
 import { currentVisitor, mayChange } from "./roles.js";
 import { showVersions } from "./versions.js";
 
@@ -57,6 +57,40 @@ export const retryAll = () => attempt(async () => {
   toast("The boards are trying all failed pins again.");
 });
 
+/** @returns {{ text: string, run: () => unknown }[]} */
+export const unfetchedChoices = () => [
+  { text: "Export the list", run: exportUnfetched },
+  mayChange() && { text: "Remove them …", run: removeUnfetched },
+].filter(Boolean);
+
+const exportUnfetched = () => attempt(async () => {
+  const answer = await fetch("pins/unfetched");
+  if (!answer.ok) throw await reasonOf(answer);
+  const href = URL.createObjectURL(await answer.blob());
+  make("a", { href, download: "never-fetched.ndjson" }).click();
+  URL.revokeObjectURL(href);
+});
+
+async function removeUnfetched() {
+  const rule = "A pin stays if a board may have had any of it, if it replaces another or follows a name, or if its first search is not over.";
+  if (!await agreed(["Unpin all that was never fetched?"], "Unpin", rule)) return;
+  await attempt(async () => {
+    const answer = await fetch("pins/unfetched", { method: "DELETE" });
+    if (!answer.ok) throw await reasonOf(answer);
+    const lines = (await answer.text()).split("\n").filter(Boolean);
+    const records = lines.filter((line) => JSON.parse(line).cid);
+    const { kept } = JSON.parse(lines.at(-1));
+    const rest = kept === undefined ? ", and then failed: try again" : kept ? `, and kept ${pinCount(kept)}` : "";
+    toast(`Removed ${pinCount(records.length)}${rest}.`, records.length ? () => pinAgain(records) : undefined);
+  });
+}
+
+/** @param {string[]} records */
+async function pinAgain(records) {
+  const { errors } = await ask("pins", "POST", records.join("\n"));
+  if (errors.length) throw new Error(errors[0].error);
+}
+
 /**
  * @param {Pin[]} pins
  * @param {boolean} isPublic
@@ -74,14 +108,11 @@ async function mark(pins, isPublic) {
 
 /** @param {Pin[]} pins */
 async function unpin(pins) {
-  const warning = "This also ends all requests of other programs for the same content. It goes with the next garbage collection, unless a file has it too.";
+  const warning = "This also ends all requests of other programs for the same content, and old versions that wait for it. It goes with the next garbage collection, unless a file has it too.";
   if (!await agreed(["Unpin ", named(called(pins)), "?"], "Unpin", warning)) return;
   /** @type {string[]} */
   const records = [];
-  const undo = async () => {
-    const { errors } = await ask("pins", "POST", records.join("\n"));
-    if (errors.length) throw new Error(errors[0].error);
-  };
+  const undo = () => pinAgain(records);
   try {
     for (const { cid } of pins) {
       const record = await ask(`pins/${cid}/plain`, "DELETE");

@@ -46,8 +46,8 @@ async function load(signal) {
   const [shared] = reasons.size === 1 ? reasons : [""];
   const rest = boards.map((board) => ({ ...board, error: board.error.slice(shared.length) }));
   renewLines(at("pin-boards"), rest, (/** @type {Board} */ board) => board.peer, boardLine);
-  const { name, claim, created, expires } = opened.claim === "request" ? opened : pin;
-  show({ ...pin, name, claim, created, expires }, [shared, progress], url);
+  const { name, claim, created, expires, replaced_by } = opened.claim === "request" ? opened : pin;
+  show({ ...pin, name, claim, created, expires, replaced_by }, [shared, progress], url);
   return !isComplete(pin) || pin.public !== pin.announced;
 }
 
@@ -62,9 +62,9 @@ function show(pin, [error, progress], url) {
     make("p", {}, pinPill(pin), " ", copiesOf(pin)), isComplete(pin) || pin.status === "failed" ? "" : make("progress", { ariaLabel: "Copies", ...value }),
     error ? report(error) : "", progress ? report(progress, "quiet") : ""));
   const facts = [["Size", pin.size !== null && bytes(pin.size)], ["Pinned", moment(pin.created)], ["Expires", pin.expires ? moment(pin.expires) : "Never"],
-    ["Public", pin.public ? `Yes, ${pin.announced ? "announced" : "not announced yet"}` : "No"], ["Kept for", CLAIMS[pin.claim]]];
+    ["Public", pin.public ? `Yes, ${pin.announced ? "announced" : "not announced yet"}` : "No"], ["Kept for", pin.replaced_by ? "Its new version, until that has its copies" : CLAIMS[pin.claim]]];
   showTerms(at("pin-facts"), facts, String);
-  showTerms(at("pin-addresses"), [["CID", pin.cid], ["Gateway link", url], ["Link for anyone", pin.announced && `${PUBLIC_GATEWAY}/ipfs/${pin.cid}`]], command);
+  showTerms(at("pin-addresses"), [["CID", pin.cid], ["New version", pin.replaced_by], ["Gateway link", url], ["Link for anyone", pin.announced && `${PUBLIC_GATEWAY}/ipfs/${pin.cid}`]], command);
   // Messages and Undo appear on the page, which this window would cover.
   renewLines(at("pin-actions"), [[pin, document.body.className]], () => pin.cid, () => make("p", { className: "answers" },
     ...pinChoices([pin]).filter(({ text }) => !text.startsWith("Copy")).map(({ text, run }) => button(text, () => { dialog.close(); run(); }))));

@@ -6,7 +6,8 @@ import { make, number } from "./common.js";
 /** @typedef {"off" | "marked" | "all"} Scope */
 /**
  * @typedef {{ name: string, cid: string, size: number | null, created: string, copies: number, wanted: number, status: Status,
- *   claim: "pin" | "request" | "file", expires: string | null, public: boolean, announced: boolean, retrying: boolean }} Pin
+ *   claim: "pin" | "request" | "file", expires: string | null, public: boolean, announced: boolean, retrying: boolean,
+ *   replaced_by?: string }} Pin
  */
 
 export const STATUSES = { pinned: "Pinned", pinning: "Fetching", queued: "Queued", failed: "Failed" };

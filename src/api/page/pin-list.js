@@ -4,7 +4,7 @@
 import { ask, at, button, bytes, day, make, moment, number, onSearch, renewLines } from "./common.js";
 import { attempt, menu, report } from "./controls.js";
 import { named, plain } from "./names.js";
-import { pinChoices, retryAll } from "./pin-actions.js";
+import { pinChoices, retryAll, unfetchedChoices } from "./pin-actions.js";
 import { showPin } from "./pin-details.js";
 import { addPins } from "./pin-form.js";
 import { STATUSES, copiesOf, isComplete, pinPill, shortCid, titleOf } from "./pin-labels.js";
@@ -71,6 +71,7 @@ async function load(signal) {
   const empty = text || status || marked ? "No pin matches." : "There are no pins yet. Pin a CID, and the boards fetch its content and keep it.";
   at("no-pins").replaceChildren(results.length ? "" : make("p", { className: "quiet" }, empty));
   at("retry-pins").hidden = status !== "failed" || Boolean(text || marked);
+  at("unfetched-pins").hidden = at("retry-pins").hidden;
   const total = totals[status] ?? all;
   at("pin-range").textContent = `${number(total - count + 1)}–${number(total - count + results.length)} of ${number(total)}`;
   at("newer-pins").toggleAttribute("disabled", !ends.length);
@@ -112,7 +113,8 @@ function row(pin) {
     if (!selected.delete(pin.cid)) selected.add(pin.cid);
     showSelection();
   };
-  const notes = [pin.name && shortCid(pin.cid), pin.claim === "file" && "a file", pin.public && "public", pin.expires && `until ${day(pin.expires)}`];
+  const notes = [pin.name && shortCid(pin.cid), pin.claim === "file" && "a file", pin.public && "public", pin.expires && `until ${day(pin.expires)}`,
+    pin.replaced_by && `replaced; kept until ${shortCid(pin.replaced_by)} has its copies`];
   return make("li", { className: "pin-row" }, make("label", { className: "check" }, box),
     make("div", {}, make("button", { type: "button", className: "link name", onclick: () => showPin(pin) }, named(title)),
       make("span", { className: "quiet" }, notes.filter(Boolean).join(" · "))),
@@ -133,6 +135,7 @@ export function preparePins() {
   };
   at("pin-selection").append(menu("Actions", () => pinChoices(chosen()), "wide"));
   at("add-pin").onclick = () => (page ? addPins(page.scope) : attempt(async () => addPins((await ask("pins/search?limit=1")).scope)));
+  at("unfetched-pins").append(menu("Never fetched", unfetchedChoices, "wide"));
   at("retry-pins").onclick = retryAll;
   at("newer-pins").onclick = () => { turnTo(ends.slice(0, -1)); scrollTo(0, 0); };
   at("older-pins").onclick = () => { turnTo([...new Set([...ends, page.results.at(-1).created])]); scrollTo(0, 0); };

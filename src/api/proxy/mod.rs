@@ -76,6 +76,7 @@ struct Proxy {
     cluster: Cluster,
     origin: ProxyBackend,
     access_control: AccessControl,
+    only_held_pins: bool,
 }
 
 pub(super) async fn start(
@@ -116,7 +117,11 @@ pub(super) async fn start(
             })
         }
     };
-    Server::bind(served, Arc::new(Proxy { cluster, origin, access_control })).await
+    Server::bind(
+        served,
+        Arc::new(Proxy { cluster, origin, access_control, only_held_pins: config.only_held_pins }),
+    )
+    .await
 }
 
 /// The intercepted calls.
@@ -168,7 +173,7 @@ struct ProxyCall {
     /// Further arguments, from the body.
     piped: Vec<String>,
     query: Query,
-    /// Whether the client is a parent cluster (see [`COMPOSITE`]).
+    /// Whether the client is a parent cluster (see [`COMPOSITE`]), or is treated as one.
     composite: bool,
     parts: Parts,
     body: Body,
@@ -226,7 +231,12 @@ impl Proxy {
             *verb == InterceptedCall::DagImport && matches!(self.origin, ProxyBackend::Embedded(_))
         };
         let Some((verb, argument)) = verb.filter(|(verb, _)| !own(verb)) else {
-            return self.forward_to_node(request).await;
+            let connects = request.uri().path().starts_with("/api/v0/swarm/connect");
+            let response = self.forward_to_node(request).await;
+            if connects && response.status().is_success() {
+                self.cluster.local().ask_neighbours();
+            }
+            return response;
         };
         let (parts, body) = request.into_parts();
         let headers = match self.cors_headers(&parts.headers, parts.uri.path()).await {
@@ -234,7 +244,10 @@ impl Proxy {
             Err(cors::TurnedAway) => return responses::plain(StatusCode::FORBIDDEN),
         };
         let done = match ProxyCall::new(argument, parts, body) {
-            Ok(call) => Box::pin(self.intercepted(verb, call)).await,
+            Ok(mut call) => {
+                call.composite |= self.only_held_pins;
+                Box::pin(self.intercepted(verb, call)).await
+            }
             Err(error) => Err(error),
         };
         let mut response = done.unwrap_or_else(|error| responses::refuse(&error));

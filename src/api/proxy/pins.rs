@@ -64,7 +64,7 @@ impl Proxy {
         if direct {
             self.none_recursive(view, &cids).await?;
         }
-        if !progress {
+        if !progress && !self.only_held_pins {
             let pin = |(cid, wanted): (&Cid, PinOptions)| {
                 let (cid, options) = (*cid, view.options_of(cid, wanted));
                 async move { view.pin(cid, options?).await }
@@ -81,6 +81,10 @@ impl Proxy {
         let mut followed = Vec::new();
         for (cid, wanted) in cids.iter().zip(options) {
             followed.push(view.pin_and_follow(*cid, wanted).await?);
+        }
+        if !progress {
+            stream::select_all(followed).try_for_each(|_| std::future::ready(Ok(()))).await?;
+            return responses::answer(&pins(&cids));
         }
         Ok(responses::streamed(ndjson(progress_lines(followed, cids), OnSuccess::NoTrailer).await?))
     }
@@ -130,7 +134,7 @@ impl Proxy {
             }
         }
         if unpin && from != to {
-            self.files(call).unpin(from, None).await?;
+            self.files(call).unpin_for(from, to).await?;
         }
         responses::answer(&pins(&[from, to]))
     }

@@ -34,6 +34,9 @@ struct PinRow {
     public: bool,
     announced: bool,
     retrying: bool,
+    /// The pin that this one is kept for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced_by: Option<String>,
 }
 
 impl Rest {
@@ -141,7 +144,10 @@ async fn rows(pins: &PinView, found: Vec<FoundPin>) -> Result<Vec<PinRow>> {
                 (0, true) => ClaimKind::File,
                 _ => ClaimKind::Request,
             },
-            expires: Some(pin.expire_at).filter(|time| request.id == 0 && !time.is_zero()),
+            expires: Some(pin.expire_at)
+                .filter(|time| request.id == 0 && !time.is_zero())
+                .or(request.expires().map(Timestamp::from_secs)),
+            replaced_by: request.successor().map(|cid| cid.to_string()),
             public: visibility.public,
             announced: visibility.announced,
             retrying: summary.retrying,

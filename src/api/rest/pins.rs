@@ -11,6 +11,7 @@ use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot, PathError};
 use pinfold_base::input::raw;
+use pinfold_cluster::NOT_PINNED;
 
 use pinfold_base::types::{GlobalPinInfo, PinJson, TrackerStatus, UnpinOutcome, PIN_TYPES};
 use pinfold_cluster::PinOptions;
@@ -65,8 +66,19 @@ impl Rest {
         unpin_answer(self.files(call).unpin_sparing_entries(decode_cid(call.word(1))?).await?)
     }
 
+    pub(super) async fn unfetched(&self, call: &RestCall) -> Result<Response> {
+        let pins = self.pins(call)?.unfetched().await?.map(|pin| Ok(pin?.to_json()));
+        ndjson(pins.boxed(), OnSuccess::EmptyTrailer).await.map(as_json)
+    }
+
+    pub(super) async fn remove_unfetched(&self, call: &RestCall) -> Result<Response> {
+        ndjson(self.pins(call)?.remove_unfetched().await?, OnSuccess::EmptyTrailer).await.map(as_json)
+    }
+
     pub(super) async fn allocation(&self, call: &RestCall) -> Result<Response> {
-        answer(&self.pins(call)?.get(&decode_cid(call.word(1))?).await?.to_json())
+        let pins = self.pins(call)?;
+        let pin = Some(pins.get(&decode_cid(call.word(1))?).await?).filter(|pin| !pins.is_unlisted(pin));
+        answer(&pin.ok_or_else(|| Error::not_found(NOT_PINNED))?.to_json())
     }
 
     pub(super) async fn allocations(&self, call: &RestCall) -> Result<Response> {
@@ -79,10 +91,10 @@ impl Rest {
             let lines = self.pins(call)?.export();
             return written(lines, append, OnSuccess::EmptyTrailer).await.map(as_json);
         }
-        let files = self.files(call);
+        let (files, pins) = (self.files(call), self.pins(call)?);
         let pages = files.pins()?.pages(
             PINS_TOGETHER,
-            move |pin| wanted.matches(pin.kind),
+            move |pin| wanted.matches(pin.kind) && !pins.is_unlisted(pin),
             move |page| {
                 let (mut lines, mut holders) = (Vec::new(), PeerIdCache::default());
                 page.into_iter()

@@ -112,6 +112,10 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.unpin_path(&call).await;
         GET "/pins/search" Reader Pinfold Holders "Pins and requests, newest first, with `totals` by status: `search` (a CID, or a part of a name or CID), `status`, `marked=true`, `limit`, `before`.",
             |api, call| api.search_pins(&call).await;
+        GET "/pins/unfetched" Reader Pinfold Holders "The pins that no board has ever had in full, one per line, as `POST /pins` reads them.",
+            |api, call| api.unfetched(&call).await;
+        DELETE "/pins/unfetched" Owner Pinfold Holders "Unpins those of which nothing has arrived, and that replace nothing. Returns them, one per line, and then the numbers of failed pins that were `removed` and `kept`.",
+            |api, call| api.remove_unfetched(&call).await;
         GET "/pins/CID/details" Reader Pinfold Holders "One such `pin`, the status and `blocks` of its `boards`, and the `progress` of a search outside.",
             |api, call| api.pin_details(&call).await;
         GET "/pins/CID" Reader IpfsCluster Holders "The status of one pin on each member.",

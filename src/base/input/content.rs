@@ -33,7 +33,7 @@ const QUOTES: [(char, char); 8] = [
 ];
 
 /// Where a path begins.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ContentRoot {
     /// `/ipfs/<cid>`
     Ipfs(Cid),
@@ -318,6 +318,8 @@ fn web(text: &str) -> Option<Vec<BString>> {
     let (host, below) = path.split_once('/').unwrap_or((path, ""));
     let (space, path) = match scheme.as_str() {
         "" => (None, path.to_owned()),
+        // `ipfs://ipfs/CID` is common in the metadata of NFTs.
+        "ipfs" | "ipns" if is_space(host) && !below.is_empty() => (None, path.to_owned()),
         "ipfs" | "ipns" | "ipld" => (Some(scheme), path.to_owned()),
         "http" | "https" if below.split('/').next().is_some_and(is_space) => (None, below.to_owned()),
         "http" | "https" => {

@@ -7,6 +7,8 @@ use std::fmt;
 pub const PUBLIC_KEY: &str = "pinfold.public";
 /// The `/ipns/…` path that a pin follows.
 pub const FOLLOW_KEY: &str = "pinfold.follow";
+/// The metadata key of a replaced pin that names its successor.
+pub const REPLACED_BY_KEY: &str = "pinfold.replaced-by";
 
 /// What a board shares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

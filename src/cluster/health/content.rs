@@ -191,7 +191,12 @@ impl HealthService {
         );
         for board in stores.iter().filter(|store| store.is_nearly_full()).flat_map(|store| store.peer.parse())
         {
-            health.stranded.extend(self.placement.stranded_part(board, &lost).await?);
+            let Some(mut part) = self.placement.stranded_part(board, &lost).await? else { continue };
+            if let Ok(cid) = part.cid.parse() {
+                part.replaces =
+                    self.pins.waiting_for(cid).await?.last().map(|claim| claim.id.cid.to_string());
+            }
+            health.stranded.push(part);
         }
         health.stores = stores;
         if let Some(pins) = health.never_fetched.first().filter(|_| health.awaited.example.is_empty()) {

@@ -293,6 +293,13 @@ fn stranded_remedy(part: &StrandedPart, health: &ConsensusHealth) -> (String, St
     if !silent.is_empty() {
         return (format!("start {}, which may have the rest", silent.join(" and ")), "ls --lost".into());
     }
+    if let Some(old) = &part.replaces {
+        return (
+            "give it a larger disk, or give up the old version that is kept until this one is complete"
+                .into(),
+            format!("pin rm {old}"),
+        );
+    }
     let remedy = "give it a larger disk, or save what you need of";
     if !part.files_only {
         return (format!("{remedy} that pin and remove it"), format!("pin rm {}", part.cid));

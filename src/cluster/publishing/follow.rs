@@ -1,5 +1,5 @@
-//! Pins that follow a name. One public board pins each new version like the previous one, and releases the
-//! older ones only once the new one is held. The pins and the highest sequence number of each name are
+//! Pins that follow a name. One public board pins each new version like the previous one, which it
+//! replaces. The pins and the highest sequence number of each name are
 //! replicated, so any board can continue at any point.
 
 use super::PublishingService;
@@ -10,6 +10,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::network::follow::followed;
+use pinfold_state::replacement::ReplacedClaim;
 use pinfold_state::{Pin, RequestId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,21 +27,24 @@ impl PublishingService {
         let older = versions.iter().filter_map(|cid| self.local.find(cid).ok()?);
         let older: Vec<Pin> = older.filter(|pin| pin.cid != latest && followed(pin) == Some(name)).collect();
         let Some(previous) = older.iter().max_by_key(|pin| pin.timestamp) else { return Ok(()) };
-        match self.pins.holding(&latest).await? {
+        let was_followed = |pin: &Pin| pin.formerly_followed().is_some_and(|known| known == name);
+        match self.local.find(&latest)?.filter(|pin| !was_followed(pin)) {
             None => {
                 self.pins
                     .pin(latest, PinOptions { pin_update: Some(previous.cid), ..PinOptions::default() })
                     .await?;
                 log::info!(target: "public", "{name} now points to {latest}");
             }
-            Some((pin, PinHealth::Held)) if followed(&pin) == Some(name) => {
-                for old in &older {
-                    self.pins.end_request(RequestId { cid: old.cid, id: 0 }).await?;
-                }
+            Some(pin) if followed(&pin) == Some(name) => {}
+            // A foreign name must not be able to publish or unpin someone else's pin.
+            Some(_) => return Ok(()),
+        }
+        for old in older.iter().map(|pin| pin.cid) {
+            if self.pins.keeps_replaced() {
+                self.pins.commit_replacement(old, ReplacedClaim::Request(0), latest, None).await?;
+            } else if let Some((_, PinHealth::Held)) = self.pins.holding(&latest).await? {
+                self.pins.end_request(RequestId { cid: old, id: 0 }).await?;
             }
-            // Either the new version is not held yet, or it is someone else's pin, which a foreign name must
-            // not be able to publish or unpin.
-            Some(_) => {}
         }
         Ok(())
     }

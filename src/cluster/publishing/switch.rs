@@ -46,6 +46,9 @@ impl PublishingService {
             }
             Ok(()) => self.health.ping_all().await,
         }
+        if scope != PublicScope::Off {
+            self.local.tracker().retry_dormant();
+        }
         Ok(self.network.public_status())
     }
 

@@ -5,7 +5,7 @@
 //! thousand pins cost the same as one: two flushes on a majority. Batches are committed in line order, up to
 //! [`IN_FLIGHT`] at a time. A batch that repeats a CID in flight waits for the earlier ones, so that the
 //! later line wins. A pin that already matches its line is skipped, so an interrupted import can be repeated
-//! from the start.
+//! from the start. Lines with [paths] that are slow to resolve come last.
 //!
 //! With `keep=true`, which `pinfold` sends, existing pins take the request's explicit options and ignore the
 //! list's values, with two exceptions: an unnamed pin may get a name, and an expiry is cleared if neither the
@@ -16,23 +16,25 @@
 //! read faster than the majority commits.
 
 mod overrides;
+mod paths;
 mod preview;
 
 pub use preview::PlannedPin;
 
 use crate::{FileService, Files};
 use cid::Cid;
-use futures::{stream, Stream, StreamExt};
+use futures::{Stream, StreamExt};
 use libp2p::PeerId;
+use paths::ResolvedBatches;
 use pinfold_allocator::{self as allocator, AllocationRequest, CandidateSet};
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::input::content::{must_be_content, ContentPath};
+use pinfold_base::input::content::must_be_content;
 use pinfold_base::input::pins::{ListEntry, ListedPin};
 use pinfold_base::log::plain;
 use pinfold_base::runtime;
-use pinfold_base::types::{PinJson, PUBLIC_KEY};
+use pinfold_base::types::PinJson;
 use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
@@ -47,8 +49,6 @@ use std::time::Duration;
 const BATCH_BYTES: usize = 256 << 10;
 /// Batches whose commit is under way while the next one is read and checked.
 const IN_FLIGHT: usize = 4;
-/// Paths that are resolved concurrently.
-const LOOKUPS: usize = 16;
 /// How long a partial batch waits for the next line.
 const LINGER: Duration = Duration::from_millis(200);
 /// Rejected lines that are reported individually. Any others are only counted.
@@ -275,16 +275,12 @@ impl FileService {
     where
         S: Stream<Item = Result<ListEntry>> + Unpin,
     {
-        let mut reader = Batches::of(entries);
+        let mut reader = ResolvedBatches::new(entries, &importer.files, importer.options.is_public());
         let mut refused = 0;
         let mut lines = 0;
         let mut clocks = false;
         while let Some(batch) = reader.next().await? {
-            let last = batch.last().map_or(0, ListEntry::line);
-            let batch = Arc::new(
-                self.resolve_paths(batch, Some(&importer.files).filter(|_| importer.options.is_public()))
-                    .await,
-            );
+            let (last, batch) = (reader.returned_up_to(), Arc::new(batch));
             let mut checked = self.check_lines(batch.clone(), importer.clone()).await?;
             if pending.have(&checked) {
                 // A batch in flight changes one of these CIDs: wait for it, then check again.
@@ -306,7 +302,8 @@ impl FileService {
             let files = importer.files.clone();
             let task = runtime::spawn(async move { service.commit_batch(checked, files).await });
             pending.in_flight.push_back(PendingBatch { last, cids, task });
-            if refused >= MAX_REFUSED && refused > lines / 2 {
+            let invalid = refused - reader.unavailable;
+            if invalid >= MAX_REFUSED && invalid > lines / 2 {
                 return Err(Error::invalid(format!(
                     "{refused} of {lines} lines were rejected: this is not a list of pins with one CID or one JSON \
                      pin per line"
@@ -315,34 +312,6 @@ impl FileService {
             pending.drain_to(IN_FLIGHT - 1).await?;
         }
         Ok(())
-    }
-
-    /// Resolves the paths in a batch to CIDs. With a `publisher`, lookups may use the public network.
-    async fn resolve_paths(&self, batch: Vec<ListEntry>, publisher: Option<&Files>) -> Vec<ListEntry> {
-        let is_path = |what: &ContentPath| what.root_cid().is_none() || !what.names.is_empty();
-        if !batch.iter().any(|entry| matches!(entry, ListEntry::Pin { pin, .. } if is_path(&pin.what))) {
-            return batch;
-        }
-        let look_up = |entry: ListEntry| async move {
-            let ListEntry::Pin { line, mut pin } = entry else { return entry };
-            let found = if let Some(files) = publisher {
-                let mut options = PinOptions {
-                    metadata: [(PUBLIC_KEY.into(), "true".into())].into(),
-                    ..PinOptions::default()
-                };
-                Box::pin(files.resolve_for_pin(pin.what.clone(), &mut options)).await
-            } else {
-                self.network.resolve(&pin.what).await
-            };
-            match found {
-                Ok(cid) => {
-                    pin.what = cid.into();
-                    ListEntry::Pin { line, pin }
-                }
-                Err(error) => ListEntry::Bad { line, why: error.message().to_owned(), fatal: false },
-            }
-        };
-        stream::iter(batch).map(look_up).buffered(LOOKUPS).collect().await
     }
 
     /// Reads, completes and allocates a batch, off the executor.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `pinning` | pinning a CID that files may have too |
 //! | `unpinning` | ending claims by their CID |
+//! | `replacing` | the same in favour of a new version |
 //! | `bulk` | lists of pins and files |
 //! | `expiry` | ending the claims that have expired |
 //! | `copies` | how many copies files have |
@@ -17,6 +18,7 @@ pub(super) mod claim_check;
 mod copies;
 pub(super) mod expiry;
 pub(super) mod pinning;
+mod replacing;
 mod review;
 mod split;
 mod unpinning;

@@ -258,7 +258,9 @@ impl Files {
 
     /// Whether Kubo's API calls a CID pinned. Like Kubo's MFS, ordinary files do not count.
     pub fn is_pinned(&self, pin: &Pin) -> bool {
-        !pin.is_only_filed() || self.tree.any_added(&pin.cid, |_, _| Ok(true)).unwrap_or(false)
+        let is_replaced = pin.is_only_replaced() && pin.formerly_followed().is_none();
+        !(pin.is_only_filed() || is_replaced)
+            || self.tree.any_added(&pin.cid, |_, _| Ok(true)).unwrap_or(false)
     }
 
     /// Whether a pin is there only for files, and one of them is an added entry that does not expire.

@@ -142,7 +142,7 @@ impl Files {
 
     /// Refuses an unpin that has nothing to end, unless the CID is that of a folder that has changed since it
     /// was added.
-    async fn check_no_file_has(&self, cid: Cid) -> Result<()> {
+    pub(super) async fn check_no_file_has(&self, cid: Cid) -> Result<()> {
         self.check_pin(cid).await?;
         let tree = self.tree.clone();
         let found = runtime::unblock(move || {
@@ -175,7 +175,7 @@ impl Files {
     }
 
     /// Ends the claims of added entries. Returns whether there were any.
-    async fn end_added(
+    pub(super) async fn end_added(
         &self,
         cid: Cid,
         name: Option<&str>,

@@ -14,6 +14,7 @@ use pinfold_peer::pins::health::PinHealth;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
 use pinfold_peer::pins::PinService;
+use pinfold_peer::pins::UnfetchedRemoval;
 use pinfold_state::tree::{Lookup as _, ROOT};
 use pinfold_state::{Command, Member, Pin, RequestId};
 use pinfold_tracker::StatusFilter;
@@ -131,6 +132,11 @@ impl PinView {
         self.0.is_listed_entry(pin)
     }
 
+    /// Whether lists leave a pin out, because it only waits for its successor.
+    pub fn is_unlisted(&self, pin: &Pin) -> bool {
+        self.0.service.local.is_unlisted(pin)
+    }
+
     /// Whether a top-level file has the name and the content of a pin.
     pub fn has_matching_file(&self, pin: &Pin) -> bool {
         let file = Name::new(&pin.name).and_then(|name| self.0.tree.child(ROOT, &name.key));
@@ -214,6 +220,21 @@ impl PinView {
     #[boxed]
     pub async fn sync_all(&self, local: bool) -> Result<Statuses> {
         Ok(self.visible(self.changing()?.sync_all(local).await))
+    }
+
+    /// The pins that no board has ever had in full. None of them keeps a file.
+    #[boxed]
+    pub async fn unfetched(&self) -> Result<BoxStream<'static, Result<Pin>>> {
+        let pages = self.reading().failed_pins().await?;
+        Ok(pages
+            .map_ok(|page| futures::stream::iter(page.unfetched).map(|(pin, _)| Ok(pin)))
+            .try_flatten()
+            .boxed())
+    }
+
+    #[boxed]
+    pub async fn remove_unfetched(&self) -> Result<BoxStream<'static, Result<UnfetchedRemoval>>> {
+        self.changing()?.remove_unfetched().await
     }
 
     /// Options for pinning as Kubo does, which leaves the rest of an existing pin as it is.

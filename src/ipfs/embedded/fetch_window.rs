@@ -21,6 +21,9 @@ use std::time::{Duration, Instant};
 const SIZE: usize = 64;
 /// Doubtful requests that stay open, so that a provider that appears is noticed.
 const KEPT_DOUBTFUL: usize = SIZE / 4;
+/// The same while many pins wait, which together must not take all of Bitswap's wants.
+const KEPT_IN_A_CROWD: usize = 4;
+const CROWD_POLL: Duration = Duration::from_millis(500);
 /// How often a full window is searched for blocks that every neighbour lacks.
 pub(super) const REVIEW_INTERVAL: Duration = Duration::from_millis(50);
 /// Without an answer, requests become doubtful after the pin's timeout divided by this.
@@ -101,6 +104,8 @@ impl<'a> FetchWindow<'a> {
     /// How long to wait for a block before the next [`FetchWindow::review`].
     pub fn pause(&self, has_more: bool) -> Duration {
         let interval = if has_more { REVIEW_INTERVAL } else { self.timeout / SILENCE_DIVISOR };
+        let interval =
+            if self.requests.len() > KEPT_IN_A_CROWD { interval.min(CROWD_POLL) } else { interval };
         interval.min(self.timeout.saturating_sub(self.progress.elapsed()))
     }
 
@@ -123,9 +128,14 @@ impl<'a> FetchWindow<'a> {
             self.doubted = now;
         }
         let mut doubtful = 0;
+        let kept = match has_more {
+            _ if self.exchange.is_crowded() => KEPT_IN_A_CROWD,
+            true => KEPT_DOUBTFUL,
+            false => SIZE,
+        };
         let is_surplus = |request: &mut Request| {
             doubtful += usize::from(request.is_doubtful);
-            has_more && request.is_doubtful && doubtful > KEPT_DOUBTFUL
+            request.is_doubtful && doubtful > kept
         };
         let has_room =
             self.requests.extract_if(.., is_surplus).inspect(|request| request.cancel.abort()).count() > 0;

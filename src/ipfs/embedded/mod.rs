@@ -24,6 +24,7 @@ mod marks;
 mod node;
 mod pin_order;
 mod pins;
+mod probe;
 mod public_source;
 mod refetch;
 mod repair;
@@ -35,6 +36,7 @@ mod uploaded;
 mod walk;
 
 use super::unixfs::{self, BlockGetter};
+use super::Availability;
 use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, WantedContent};
 use async_trait::async_trait;
 use bitswap::Bitswap;
@@ -285,6 +287,10 @@ impl Ipfs for EmbeddedNode {
     async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
         let (cid, _dials) = (request.cid, self.dial(&request.providers));
         self.node.pin(request, progress).await.map(|()| self.receipt(&cid))
+    }
+
+    async fn probe(&self, cid: &Cid, mode: PinMode) -> Result<Availability> {
+        self.probe_next_block(*cid, mode).await
     }
 
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {

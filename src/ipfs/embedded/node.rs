@@ -55,6 +55,10 @@ pub(super) trait Exchange: Send + Sync + 'static {
     fn is_unavailable(&self, _cid: &Cid) -> bool {
         false
     }
+    /// Whether so many blocks are wanted that new fetches may soon have to wait.
+    fn is_crowded(&self) -> bool {
+        false
+    }
     /// Whether a fetch may just be queued behind others on a slow link.
     fn is_backlogged(&self) -> bool {
         false
@@ -89,6 +93,10 @@ impl Exchange for bitswap::Bitswap {
 
     fn is_backlogged(&self) -> bool {
         bitswap::Bitswap::is_backlogged(self)
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.stats().wants > bitswap::MAX_ACTIVE * 3 / 4
     }
 
     fn session(&self) -> Box<dyn FetchSession> {
@@ -146,6 +154,21 @@ impl Unfinished<'_> {
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         self.0.note_garbage();
+    }
+}
+
+/// Like [`Unfinished`], unless nothing was stored: the retries of a dead pin must not cause collections.
+struct PinAttempt<'a> {
+    node: &'a Node,
+    /// `None` once the attempt has succeeded.
+    blocks_before: Option<u64>,
+}
+
+impl Drop for PinAttempt<'_> {
+    fn drop(&mut self) {
+        if self.blocks_before.is_some_and(|before| before != self.node.store.usage().blocks) {
+            self.node.note_garbage();
+        }
     }
 }
 
@@ -240,7 +263,8 @@ impl Node {
         let (cid, mode) = (task.cid, task.mode);
         let losses = self.store.losses();
         let generation = losses.generation();
-        let (unfinished, lease) = (Unfinished(self), self.lease().await);
+        let (mut attempt, lease) =
+            (PinAttempt { node: self, blocks_before: Some(self.store.usage().blocks) }, self.lease().await);
         let base = task.update_from;
         let session = self.session(FetchPurpose::Pin(Arc::new(task)));
         let is_pinned = mode == PinMode::Recursive
@@ -249,10 +273,12 @@ impl Node {
         if is_pinned {
             self.uploaded.note_pinned(&cid);
             self.sources.forget(&cid);
-            unfinished.finish();
+            attempt.blocks_before = None;
         } else {
             self.fetch_dag(&session, (cid, mode), reading, lease.id(), &progress).await?;
             self.pins.set(&cid, Some(mode)).await?;
+            // A direct pin may have replaced a recursive one.
+            self.note_garbage();
         }
         if losses.generation() != generation {
             // A block may have been lost after the walk passed it, but before there was a pin to report.

@@ -3,6 +3,7 @@
 //! The node does not know what is public. The attached [`PublicSource`] checks that before any CID leaves the
 //! board.
 
+use super::bitswap::Bitswap;
 use super::node::FetchSession;
 use super::RootSource;
 use async_trait::async_trait;
@@ -42,6 +43,8 @@ pub trait PublicSource: Send + Sync + 'static {
     /// Starts a session. Its fetches fail for content that is not public, and after the board has left the
     /// network.
     fn search(self: Arc<Self>, purpose: FetchPurpose) -> Arc<dyn FetchSession>;
+    /// The connected public nodes, if the pin `root` is public. Blocking.
+    fn bitswap_for(&self, root: &Cid) -> Option<Bitswap>;
     /// A block was read, wherever it came from.
     fn was_read(&self, cid: &Cid, block: &Bytes);
     fn was_pinned(&self);

@@ -305,6 +305,16 @@ fn a_retried_pin_keeps_its_progress() {
 }
 
 #[test]
+fn an_attempt_that_stores_nothing_calls_for_no_collection() {
+    let bench = Bench::new();
+    let (root, _) = bench.tree(1, 1);
+    bench.neighbour.0.blocks.lock().clear();
+    bench.gc().unwrap();
+    bench.pin(root).unwrap_err();
+    assert!(!bench.node.may_have_garbage());
+}
+
+#[test]
 fn dropping_a_pin_cancels_it() {
     let bench = Bench::new();
     let cid = cid_of(1, RAW, b"nobody has it");

@@ -46,6 +46,7 @@ use crate::damage::DamageReporter;
 use crate::stall::{INCOMPLETE_IN_KUBO, NO_PROVIDER};
 use crate::unixfs::{self, hash, BlockGetter};
 use crate::upload::verify_all;
+use crate::Availability;
 use crate::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, NodeRun, PinProgress, PinTask, RepoFacts, RepoStat};
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
@@ -75,6 +76,8 @@ use watch::RestartWatcher;
 
 /// Origins of a pin that are connected to; more are ignored.
 pub const MAX_PROVIDERS: usize = 10;
+/// After this long, Kubo begins to search for providers.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Connecting to one origin may take this long; the pin goes on meanwhile.
 pub const PROVIDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Concurrent dials to origins across all pins, so that dead origins cannot use up the API connections.
@@ -392,6 +395,23 @@ impl Ipfs for Kubo {
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             Err(_) => Ok(false),
         }
+    }
+
+    async fn probe(&self, cid: &Cid, _mode: PinMode) -> Result<Availability> {
+        for (offline, found) in [(true, Availability::Local), (false, Availability::Nearby)] {
+            let path = format!("block/stat?{}&offline={offline}", arg("arg", &cid.to_string()));
+            if runtime::timeout(
+                PROBE_TIMEOUT,
+                "",
+                self.ask::<serde::de::IgnoredAny>(&path, self.config.ipfs_request_timeout),
+            )
+            .await
+            .is_ok()
+            {
+                return Ok(found);
+            }
+        }
+        Ok(Availability::Unknown)
     }
 
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {

@@ -32,6 +32,7 @@ use super::embedded::blocks::Hash;
 use super::embedded::{EmbeddedConfig, EmbeddedNode, OpeningProgress};
 use super::slow_disk::{wait_for_store, SPIN_UP};
 use super::unixfs::{BlockGetter, ImportSettings};
+use super::Availability;
 use super::{
     Block, DamageSender, Durability, Ipfs, IpfsId, IpfsPin, Lease, NodeRun, PendingWrite, PinProgress,
     PinTask, RepoStat, StoreUnavailable, WantedContent,
@@ -48,6 +49,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PinMode;
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -306,7 +308,9 @@ impl Inner {
         };
         runtime::unblock(move || mark::settle(&location, &found)).await.map_err(blame)?;
         let suspects = self.suspects.clone();
-        let suspects = runtime::unblock(move || suspects.lock().load()).await.map_err(blame)?;
+        let suspects = runtime::unblock(move || suspects.lock().load()).await.unwrap_or_else(|error| {
+log::warn!(target: "embedded", "{error}; run `pinfold scrub` to find the damaged blocks that it lists");
+BTreeSet::new() });
         let config = (self.settings)().await.map_err(blame)?;
         let store = EmbeddedNode::open_store(&config, progress).await.map_err(blame)?;
         suspects.into_iter().for_each(|hash| store.losses().note_unlisted(hash));
@@ -543,6 +547,10 @@ impl Ipfs for RemovableNode {
 
     async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
         self.writable()?.stage_pin(request, progress).await
+    }
+
+    async fn probe(&self, cid: &Cid, mode: PinMode) -> Result<Availability> {
+        self.writable()?.probe(cid, mode).await
     }
 
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {

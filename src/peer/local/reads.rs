@@ -8,6 +8,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_base::types::FOLLOW_KEY;
 use pinfold_ipfs::{unixfs, FilePage, StoreUnavailable};
 use pinfold_state::public::PublicSettings;
 use pinfold_state::tree::{Lookup as _, Tree, REMOVED, ROOT};
@@ -99,8 +100,20 @@ impl LocalPeer {
         own.unwrap_or(ClaimShare { copies: pin.factors(), public: None }).describe(&mut pin);
         if own.is_none() {
             pin.expire_at = Timestamp::ZERO;
+            pin.drop_replacement_keys();
+            // Otherwise the next lookup would replace it again.
+            if pin.formerly_followed().is_some() {
+                pin.metadata.remove(FOLLOW_KEY);
+            }
         }
         Ok(Some(pin))
+    }
+
+    /// Whether a pin is left out of lists, because it only waits for its successor. The earlier version of a followed name stays listed.
+    pub fn is_unlisted(&self, pin: &Pin) -> bool {
+        pin.is_only_replaced()
+            && pin.formerly_followed().is_none()
+            && self.tree().needs(&pin.cid) == Ok(false)
     }
 
     /// Waits until local reads reflect everything committed so far. Call it before refusing or skipping a

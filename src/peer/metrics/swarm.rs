@@ -24,8 +24,8 @@ const MAX_SWARM_DIALS: usize = 16;
 
 impl MetricsService {
     /// Connects our IPFS node to those of the live members. Returns whether it was already connected to all
-    /// members.
-    async fn connect_swarm(&self) -> Result<bool> {
+    /// members. `neighbours` are the nodes of the last round.
+    async fn connect_swarm(&self, neighbours: &mut Vec<PeerId>) -> Result<bool> {
         let connected =
             runtime::timeout(IPFS_TIMEOUT, "the IPFS daemon", self.local.ipfs.swarm_peers()).await?;
         let (present, missing, unknown) = {
@@ -56,6 +56,12 @@ impl MetricsService {
             }
             (present, missing, unknown)
         };
+        // A daemon's other connections are strangers, who come and go.
+        let now = if self.local.ipfs.embedded().is_some() { &connected } else { &present };
+        if now.iter().any(|node| !neighbours.contains(node)) {
+            self.local.tracker().ask_neighbours();
+        }
+        neighbours.clone_from(now);
         let dropped = self.local.ipfs.swarm_drop_stalled(&present).await;
         let all = missing.is_empty() && !unknown && !dropped;
         let dials = missing.into_iter().take(MAX_SWARM_DIALS).map(|addresses| {
@@ -80,6 +86,7 @@ pub(super) struct SwarmConnector {
     /// The delay before the next round.
     pause: Duration,
     backoff: Backoff,
+    neighbours: Vec<PeerId>,
 }
 
 impl SwarmConnector {
@@ -87,6 +94,7 @@ impl SwarmConnector {
         SwarmConnector {
             service: service.clone(),
             pause: delay,
+            neighbours: Vec::new(),
             backoff: Backoff::new(SWARM_INTERVAL, MAX_SWARM_INTERVAL),
         }
     }
@@ -109,7 +117,7 @@ impl Worker for SwarmConnector {
     async fn work(&mut self) -> Result<()> {
         // Bitswap must know a new node's zone before it asks that node for anything.
         self.service.update_zone_map();
-        let connected = self.service.connect_swarm().await;
+        let connected = self.service.connect_swarm(&mut self.neighbours).await;
         let all = connected == Ok(true);
         self.pause = if all { MAX_SWARM_INTERVAL } else { self.backoff.pause() };
         self.backoff.note(all);

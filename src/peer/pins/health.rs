@@ -10,6 +10,7 @@
 
 use super::PinService;
 use crate::pins::options::PinOptions;
+use crate::placement::copies::{CopyCounts, HolderStatus};
 use crate::rpc::{cid_of, Handlers};
 use cid::Cid;
 use futures::stream::{self, BoxStream};
@@ -216,6 +217,17 @@ impl PinService {
     #[boxed]
     pub async fn blocks_reached(&self, pin: &Pin) -> BTreeMap<String, u64> {
         self.parts(pin).await.into_iter().map(|part| (part.peer.to_string(), part.blocks)).collect()
+    }
+
+    /// The copies of a pin by its holders' records, which wakes no disk. A `lagging` holder may be reporting an earlier pin of the CID.
+    pub(super) async fn recorded_copies(&self, pin: &Pin, lagging: &[PeerId]) -> CopyCounts {
+        let reports = self.parts(pin).await.into_iter().map(|part| {
+            match part.row.filter(|_| !lagging.contains(&part.peer)) {
+                Some(row) => HolderStatus { status: row.status, attempts: row.attempts },
+                None => HolderStatus { status: TrackerStatus::ClusterError, attempts: 0 },
+            }
+        });
+        CopyCounts::of(pin.replication_min, reports)
     }
 
     /// Asks every holder at once.

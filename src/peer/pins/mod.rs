@@ -5,27 +5,32 @@
 //! |---|---|
 //! | here, `options`, `amend` | pinning and unpinning; changing a pin that exists |
 //! | `requests`, `versions` | requests of the pinning service; names with versions, for mixed clusters |
+//! | `replacement` | replaced pins, which stay until their successors have their copies |
 //! | `parts` | pins that keep the parts of an incomplete upload |
 //! | `status`, `health`, `summary` | what the holders say |
-//! | `unfetched` | pins that no board has ever had |
+//! | `unfetched`, `dead` | pins that no board has ever had; listing and removing them |
 //! | `content`, `garbage`, `repos` | the boards' IPFS stores, and their garbage collection |
 //!
 //! Rights are not checked here: APIs pin through `pinfold_files::Files`.
 
 pub mod amend;
 mod content;
+mod dead;
 mod garbage;
 pub mod health;
 pub mod options;
 pub mod parts;
 mod plain;
 mod reclaim;
+pub mod replacement;
 pub(crate) mod repos;
 mod requests;
 pub(crate) mod status;
 pub mod summary;
 pub mod unfetched;
 pub mod versions;
+
+pub use dead::UnfetchedRemoval;
 
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
@@ -40,6 +45,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::must_be_content;
 use pinfold_base::runtime::boxed;
+use pinfold_base::runtime::{self, Notify};
 use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +63,8 @@ pub struct PinService {
     placement: Arc<PlacementService>,
     lanes: amend::PinLocks,
     plain: plain::PlainPins,
+    /// Notified when a claim was replaced or has ended.
+    claim_ended: Notify,
     last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
     /// Held for reading by uploads, and for writing by a collection in an external IPFS daemon, which knows
     /// nothing of uploads.
@@ -77,21 +85,28 @@ impl PinService {
             placement: placement.clone(),
             lanes: Default::default(),
             plain: Default::default(),
+            claim_ended: Notify::default(),
             last_reclaim: Default::default(),
             uploads: Default::default(),
         })
     }
 
-    /// Starts answering the other peers.
-    pub fn start(self: &Arc<Self>) {
+    /// Starts answering the other peers, and the workers.
+    pub fn start(self: &Arc<Self>) -> Vec<smol::Task<()>> {
         let calls = self.local.rpc.answers(self.clone());
         amend::answers(&calls);
+        dead::answers(&calls);
         health::answers(&calls);
         reclaim::answers(&calls);
+        replacement::answers(&calls);
         repos::answers(&calls);
         status::answers(&calls);
         unfetched::answers(&calls);
         garbage::register_wanted_content(self);
+        vec![
+            self.local.workers.start(replacement::ReplacementReview::new(self)),
+            runtime::spawn(self.clone().spread_late_arrivals()),
+        ]
     }
 
     /// Creates or changes the plain pin, and returns it once committed, with a full-precision timestamp. An
@@ -128,7 +143,11 @@ impl PinService {
     /// `cid` already has a different one.
     #[boxed]
     pub async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
-        let from = self.local.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
+        let from = self
+            .local
+            .find(&source)?
+            .filter(|from| !self.local.is_unlisted(from))
+            .ok_or_else(|| Error::not_found(NOT_PINNED))?;
         if from.kind != PinType::Data {
             return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));
         }
@@ -140,6 +159,7 @@ impl PinService {
             only_requested: false,
             ..from
         };
+        pin.drop_replacement_keys();
         if pin.mark().is_some() {
             self.local.catch_up().await?;
             let differs = |old: &Pin| old.mark().is_some() && old.mark() != pin.mark();
@@ -245,8 +265,12 @@ impl PinService {
     #[boxed]
     pub async fn unpin(&self, cid: Cid) -> Result<Pin> {
         self.local.check_writable()?;
+        self.bypass(&cid).await?;
         match self.local.consensus.propose(Command::Pin(PinChange::Remove(cid))).await? {
-            Outcome::Pin(pin) => Ok(*pin),
+            Outcome::Pin(pin) => {
+                self.claim_ended.notify();
+                Ok(*pin)
+            }
             Outcome::Done | Outcome::Moved(_) => {
                 Err(Error::internal("the unpin was committed without reporting the removed pin"))
             }

@@ -8,6 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::random;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PublicBoard, PublicScope};
+use pinfold_state::replacement::ReplacedClaim;
 use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
 
 impl PinService {
@@ -42,8 +43,19 @@ impl PinService {
         let instead_of = instead_of
             .filter(|old| !known.iter().any(|known| known.id == old.id && known.is_repeated_by(&request)));
         pin.requests = vec![request.clone()];
-        let change = RequestChange::Add { pin: Box::new(pin.clone()), instead_of };
-        self.local.consensus.propose(Command::Request(change)).await?;
+        let added = Box::new(pin.clone());
+        match instead_of.filter(|old| old.cid != cid && self.keeps_replaced()) {
+            Some(old) => {
+                self.commit_replacement(old.cid, ReplacedClaim::Request(old.id), cid, Some(added)).await?
+            }
+            None => {
+                _ = self
+                    .local
+                    .consensus
+                    .propose(Command::Request(RequestChange::Add { pin: added, instead_of }))
+                    .await?
+            }
+        }
         // The request may be gone already, if somebody ended it concurrently.
         let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.requests.is_empty()) else {
             return Ok((pin, request));
@@ -77,6 +89,8 @@ impl PinService {
     #[boxed]
     pub async fn end_request(&self, which: RequestId) -> Result<()> {
         self.local.check_writable()?;
-        self.local.consensus.propose(Command::Request(RequestChange::End(which))).await.map(drop)
+        self.local.consensus.propose(Command::Request(RequestChange::End(which))).await?;
+        self.claim_ended.notify();
+        Ok(())
     }
 }

@@ -17,6 +17,7 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_base::types::REPLACED_BY_KEY;
 use pinfold_base::types::{GlobalPinInfo, PinInfo};
 use pinfold_net::rpc::{Method, ResponseSink, ResponseStream, StreamOf};
 use pinfold_state::store::{StateStore, Table};
@@ -53,7 +54,8 @@ const HAS_APPLIED: Method<u64, ()> = Method::of_members("cluster.has_applied", C
 pub(crate) const STATUS_ONE: Method<Vec<u8>, StatusRow> =
     Method::of_members("cluster.status_one", PEER_TIMEOUT);
 /// Retries a CID, and returns its row.
-const RECOVER_ONE: Method<Vec<u8>, StatusRow> = Method::of_holders("cluster.recover_one", PEER_TIMEOUT);
+pub(super) const RECOVER_ONE: Method<Vec<u8>, StatusRow> =
+    Method::of_holders("cluster.recover_one", PEER_TIMEOUT);
 /// Retries all failed pins, and streams the re-queued rows.
 const RECOVER: Method<(), StreamOf<Vec<StatusRow>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
 
@@ -410,6 +412,14 @@ fn find_by_key(state: &Arc<dyn StateStore>, key: &[u8]) -> Result<Option<Pin>> {
     state.get(Table::Pins, key)?.map(|v| Pin::decode(&v)).transpose()
 }
 
+/// Names the successor of a replaced pin, whichever claim has labelled the record.
+fn shown_metadata(pin: &Pin) -> BTreeMap<String, String> {
+    let (mut metadata, replaced) =
+        (pin.metadata.clone(), pin.replacements().next().filter(|_| pin.only_requested));
+    metadata.extend(replaced.map(|claim| (REPLACED_BY_KEY.to_owned(), claim.successor.to_string())));
+    metadata
+}
+
 /// The status of a CID on these peers. `known` returns a holder's id as text, if that is cached.
 fn global(
     cid: &Cid,
@@ -424,7 +434,7 @@ fn global(
         allocations: Some(pin.map(|p| p.allocations.iter().map(text).collect()).unwrap_or_default()),
         origins: pin.map(|p| p.origins.iter().map(ToString::to_string).collect()),
         created: pin.map_or_else(Timestamp::now, |p| p.timestamp),
-        metadata: pin.filter(|p| !p.metadata.is_empty()).map(|p| p.metadata.clone()),
+        metadata: pin.map(shown_metadata).filter(|metadata| !metadata.is_empty()),
         peer_map,
     }
 }

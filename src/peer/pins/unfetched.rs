@@ -108,8 +108,11 @@ impl PinService {
 }
 
 /// What stands in the way, if the histories of all boards prove that none has had the pin.
-fn proven_obstacle(histories: impl IntoIterator<Item = FetchHistory>) -> Option<FetchObstacle> {
-    let (mut found, mut is_proven) = (None, false);
+fn proven_obstacle(
+    histories: impl IntoIterator<Item = FetchHistory>,
+    nobody_ever_left: bool,
+) -> Option<FetchObstacle> {
+    let (mut found, mut is_proven) = (None, nobody_ever_left);
     for history in histories {
         match history {
             FetchHistory::Untried => {}
@@ -154,14 +157,13 @@ impl UnfetchedCheck {
                 .collect());
         };
         let local = self.local.clone();
-        let nobody_ever_left =
-            !StateMachine::has_removed_any(&*local.state)? && local.ancestors()?.is_empty();
+        let nobody_ever_left = self.nobody_ever_left()?;
         let judge = move |(place, cid): (usize, Cid)| {
             let histories: Option<Vec<_>> = answers.iter().map(|all| *all.get(place)?).collect();
             let Some(histories) = pin_without_files(&local, &cid).and(histories) else {
                 return PinPast::Unknown;
             };
-            if !is_any_off && (nobody_ever_left || proven_obstacle(histories).is_some()) {
+            if !is_any_off && (nobody_ever_left || proven_obstacle(histories, false).is_some()) {
                 PinPast::NeverFetched
             } else {
                 PinPast::NeverOnTheseBoards
@@ -186,11 +188,13 @@ impl UnfetchedCheck {
         };
         let local = self.local.clone();
         let is_private = local.holder_ids().iter().all(|peer| self.network.public_board(peer).is_none());
+        let nobody_ever_left = self.nobody_ever_left() == Ok(true);
         let shares_everything = self.network.shares_everything();
         let judge = move |(place, cid): (usize, Cid)| {
             let histories =
                 answers.iter().map(|all| all.get(place).copied().unwrap_or(FetchHistory::MayHaveHad));
-            let (obstacle, pin) = (proven_obstacle(histories)?, pin_without_files(&local, &cid)?);
+            let (obstacle, pin) =
+                (proven_obstacle(histories, nobody_ever_left)?, pin_without_files(&local, &cid)?);
             let reason = match obstacle {
                 FetchObstacle::Other => return None,
                 FetchObstacle::Overcome => return Some((cid, None)),
@@ -208,9 +212,18 @@ impl UnfetchedCheck {
         runtime::unblock(move || cids.into_iter().enumerate().filter_map(judge).collect()).await
     }
 
+    /// Whether a board has failed to answer, so that [`UnfetchedCheck::among`] finds nothing.
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed.load(Relaxed)
+    }
+
+    fn nobody_ever_left(&self) -> Result<bool> {
+        Ok(!StateMachine::has_removed_any(&*self.local.state)? && self.local.ancestors()?.is_empty())
+    }
+
     /// The boards to ask, and whether another one is off. The holders are not enough, since failover takes a
     /// silent board out of the allocations.
-    fn answering_boards(&self) -> (Vec<PeerId>, bool) {
+    pub(super) fn answering_boards(&self) -> (Vec<PeerId>, bool) {
         let consensus = &self.local.consensus;
         let boards = consensus.members().into_iter().filter(|member| !member.witness);
         let (on, off): (Vec<_>, Vec<_>) = boards.partition(|board| consensus.answers(board));
@@ -265,9 +278,11 @@ mod tests {
     fn any_doubt_leaves_a_pin_lost() {
         let sure = NeverHad { obstacle: NoProvider, nobody_left: true };
         let newcomer = NeverHad { obstacle: Incomplete, nobody_left: false };
-        assert_eq!(proven_obstacle([sure, Untried]), Some(NoProvider));
-        assert_eq!(proven_obstacle([sure, newcomer]), Some(Incomplete));
-        assert_eq!(proven_obstacle([sure, MayHaveHad]), None);
-        assert_eq!(proven_obstacle([newcomer, Untried]), None);
+        assert_eq!(proven_obstacle([sure, Untried], false), Some(NoProvider));
+        assert_eq!(proven_obstacle([sure, newcomer], false), Some(Incomplete));
+        assert_eq!(proven_obstacle([sure, MayHaveHad], false), None);
+        assert_eq!(proven_obstacle([newcomer, Untried], false), None);
+        assert_eq!(proven_obstacle([newcomer, Untried], true), Some(Incomplete));
+        assert_eq!(proven_obstacle([newcomer, MayHaveHad], true), None);
     }
 }

@@ -35,18 +35,22 @@ pub struct OlderVersion {
 
 impl OlderVersion {
     pub fn of(pin: &Pin) -> impl Iterator<Item = OlderVersion> + '_ {
-        pin.requests.iter().filter(|request| request.is_replaced()).map(|request| OlderVersion {
-            name: request.name.clone(),
-            replaced: request.replaced,
-            id: RequestId { cid: pin.cid, id: request.id },
-        })
+        pin.requests.iter().filter(|request| request.is_replaced() && request.successor().is_none()).map(
+            |request| OlderVersion {
+                name: request.name.clone(),
+                replaced: request.replaced,
+                id: RequestId { cid: pin.cid, id: request.id },
+            },
+        )
     }
 }
 
 /// The requests through which a pin has or had this name. The plain pin counts as request 0.
 fn requests(pin: &Pin, name: &str) -> Vec<PinRequest> {
     let own = (!pin.only_requested && pin.name == name).then(|| PinRequest::own(pin));
-    own.into_iter().chain(pin.requests.iter().filter(|known| known.name == name).cloned()).collect()
+    own.into_iter()
+        .chain(pin.requests.iter().filter(|known| known.name == name && known.successor().is_none()).cloned())
+        .collect()
 }
 
 impl PinService {

@@ -67,7 +67,7 @@ pub struct CopyCounts {
     /// Holders that failed to fetch the pin, or lost it.
     pub failed: usize,
     /// The pinning or queued holders that have not failed before.
-    hopeful: usize,
+    pub(crate) hopeful: usize,
     /// Unreachable holders.
     pub silent: usize,
     /// Holders with at least `MANY_ATTEMPTS` attempts.

@@ -64,8 +64,9 @@ fn has_target(local: &LocalPeer, timer: &Timer) -> Result<bool> {
     let (tree, date) = (local.tree(), Some(timer.date));
     Ok(match timer.target {
         TimerTarget::Pin(StoredCid(cid)) => {
-            local.find(&cid)?.map(|pin| pin.expire_at.secs) == date
-                || tree.added_rows(&cid, usize::MAX)?.iter().any(|(_, row)| row.expires == date)
+            local.find(&cid)?.is_some_and(|pin| {
+                pin.expire_at.secs == timer.date || pin.replacements().any(|claim| claim.expires == date)
+            }) || tree.added_rows(&cid, usize::MAX)?.iter().any(|(_, row)| row.expires == date)
         }
         TimerTarget::Link(id) => tree.node(id)?.is_some_and(|link| link.link_expiry() == date),
         TimerTarget::Token(secret) => local

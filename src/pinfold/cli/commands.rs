@@ -829,6 +829,8 @@ commands! {
             "Ends the pin of the CID and its pinning-service requests. If it has no pin, it takes what `pinfold add` \
              made with this CID out of the file tree; by name, only that entry. Other files with the same content stay.",
         ) => {
+        unfetched: bool = Flag::switch("unfetched", &[], "instead of one CID: all failed pins of which nothing has ever \
+            arrived, and that replace nothing"),
         no_status: bool = NO_STATUS,
         wait: bool = WAIT,
         wait_limit: Option<usize> = WAIT_LIMIT,
@@ -878,6 +880,7 @@ commands! {
     PinLs = command("ls", Programs::PC, CommandSide::Client, "Lists the pinset, or shows one pin")
         .args("[CID]", 0, 1) => {
         filter: Option<String> = Flag::value("filter", &[], "TYPES", "types of pins: pin, meta-pin, clusterdag-pin, shard-pin, all").or("all"),
+        unfetched: bool = Flag::switch("unfetched", &[], "only the failed pins that no board has ever had in full"),
         [what: Option<String>]
     }
 

@@ -106,10 +106,12 @@ impl Ctl<'_> {
             Parsed::Audit(args) => self.audit(&args),
             Parsed::KeyExport(args) => self.key_export(&args),
             Parsed::PinAdd(args) => self.pin_add(&args),
+            Parsed::PinRm(args) if args.unfetched => super::unfetched::remove(self, &args),
             Parsed::PinRm(args) => self.pin_rm(&args),
             Parsed::PinUpdate(args) => self.pin_update(&args),
             Parsed::PinImport(args) => import::run(self, &args),
             Parsed::Restore(args) => backup::restore(self, &args),
+            Parsed::PinLs(args) if args.unfetched => super::unfetched::list(self, &args),
             Parsed::PinLs(args) => self.pin_ls(&args),
             Parsed::Status(args) => self.status(&args),
             Parsed::Sync(args) => self.on_pins("sync", args.local, args.what.as_deref()),
@@ -130,12 +132,17 @@ impl Ctl<'_> {
     }
 
     /// Requests one object and prints it.
-    fn one<T: DeserializeOwned>(&mut self, method: &Method, path: &str, words: fn(&T) -> String) -> Outcome {
+    pub fn one<T: DeserializeOwned>(
+        &mut self,
+        method: &Method,
+        path: &str,
+        words: fn(&T) -> String,
+    ) -> Outcome {
         let (typed, value) = self.client.ask::<T>(method, path)?;
         self.item(&typed, &value, words)
     }
 
-    fn item<T>(&mut self, typed: &T, value: &Value, words: impl Fn(&T) -> String) -> Outcome {
+    pub(super) fn item<T>(&mut self, typed: &T, value: &Value, words: impl Fn(&T) -> String) -> Outcome {
         match self.out.encoding {
             Encoding::Json => self.out.json(value),
             Encoding::Text => self.out.text(&words(typed)),

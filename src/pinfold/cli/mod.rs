@@ -72,6 +72,7 @@ mod service;
 mod service_import;
 mod share;
 mod state;
+mod unfetched;
 mod upload;
 mod users;
 mod versions;

@@ -6,6 +6,7 @@
 use pinfold_base::clock::Timestamp;
 use pinfold_base::humanize;
 use pinfold_base::log::plain;
+use pinfold_base::types::REPLACED_BY_KEY;
 use pinfold_base::types::{
     Alert, Bandwidth, GlobalPinInfo, IdResponse, Metric, PinInfo, PinJson, WorkerState, WorkerStatus,
 };
@@ -96,6 +97,13 @@ pub struct StatusLine<'a> {
     name: Cow<'a, str>,
     #[serde(borrow)]
     peer_map: BTreeMap<Cow<'a, str>, PeerStatusLine<'a>>,
+    metadata: Option<ShownMetadata>,
+}
+
+#[derive(Deserialize)]
+struct ShownMetadata {
+    #[serde(rename = "pinfold.replaced-by")]
+    replaced_by: Option<String>,
 }
 
 /// A pin's status on one peer.
@@ -128,7 +136,9 @@ impl<'a> PeerStatusLine<'a> {
 pub fn status(info: &GlobalPinInfo) -> String {
     let peer_map =
         info.peer_map.iter().map(|(peer, on)| ((&**peer).into(), PeerStatusLine::of(on))).collect();
-    shown(&StatusLine { cid: info.cid.as_str().into(), name: info.name.as_str().into(), peer_map })
+    let metadata =
+        info.metadata.as_ref().map(|all| ShownMetadata { replaced_by: all.get(REPLACED_BY_KEY).cloned() });
+    shown(&StatusLine { cid: info.cid.as_str().into(), name: info.name.as_str().into(), peer_map, metadata })
 }
 
 /// Like [`status`], for a borrowed line.
@@ -136,6 +146,9 @@ pub fn shown(info: &StatusLine<'_>) -> String {
     let mut out = info.cid.clone().into_owned();
     if !info.name.is_empty() {
         let _ = write!(out, " | {}", plain(&info.name));
+    }
+    if let Some(successor) = info.metadata.as_ref().and_then(|all| all.replaced_by.as_ref()) {
+        let _ = write!(out, " | replaced, kept until {} has its copies", plain(successor));
     }
     out.push_str(":\n");
     for (peer, on) in &info.peer_map {

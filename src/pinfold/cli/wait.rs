@@ -33,6 +33,8 @@ pub struct WaitOptions {
     pub patient: bool,
 }
 
+/// The pause between two polls grows with the time waited, between these limits.
+const FIRST_POLL: Duration = Duration::from_millis(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Without `--wait`, the status is shown as it is after this long, or as soon as it is reached.
 const BRIEF_WAIT: Duration = Duration::from_secs(1);
@@ -143,7 +145,8 @@ pub(super) fn pause(started: Instant, timeout: Option<Duration>, reached: impl F
             format_duration(timeout.unwrap_or_default())
         )));
     }
-    std::thread::sleep(rest.map_or(POLL_INTERVAL, |r| r.min(POLL_INTERVAL)));
+    let interval = (started.elapsed() / 2).clamp(FIRST_POLL, POLL_INTERVAL);
+    std::thread::sleep(rest.map_or(interval, |rest| rest.min(interval)));
     Ok(())
 }
 

@@ -393,7 +393,8 @@ impl Tree {
 
     /// Whether a pin is there only for files, and one of them is an added entry that has not been removed.
     pub fn is_listed_entry(&self, pin: &Pin) -> Result<bool> {
-        Ok(pin.is_only_filed() && self.any_added(&pin.cid, |path, _| Ok(path.area() == ROOT))?)
+        Ok((pin.is_only_filed() || pin.is_only_replaced())
+            && self.any_added(&pin.cid, |path, _| Ok(path.area() == ROOT))?)
     }
 
     /// Calls `visit` with the added entries of a CID until it returns true. Returns whether it did.

@@ -115,6 +115,9 @@ impl EntryRecord {
 
 /// A pin as a line of an export. An added entry brings its own expiry.
 fn exported(pin: &Pin) -> PinJson {
+    if pin.replacements().next().is_some() {
+        return exported(&pin.clone().without_replacements());
+    }
     let expire_at = if pin.only_requested { Timestamp::ZERO } else { pin.expire_at };
     PinJson { expire_at, only_requested: pin.only_requested, ..pin.to_json() }
 }

@@ -81,3 +81,26 @@ fn an_owner_pins_finds_changes_and_removes() {
     clicks(&["Files", "What to do with note", "Copy CID"]);
     browser.shows("#question", &file);
 }
+
+#[test]
+#[ignore = "slow: drives a browser"]
+fn an_owner_sees_what_is_kept_for_a_new_version_and_removes_the_dead_pins() {
+    let Some(browser) = Browser::open() else { return };
+    let cluster = Cluster::with(1, |_, config| support::public::set(config, &json!({ "pin_timeout": "1s" })));
+    let board = &cluster.peers[0];
+    board.json("POST", &format!("/pins/{}?name=Site", inline(1)));
+    board.json("POST", &format!("/pins/{}?name=Dead", cid_of(2)));
+    let update = format!("/api/v0/pin/update?arg={}&arg={}", inline(1), cid_of(1));
+    support::http::send(board.proxy(), "POST", &update, &[], None).expect("an answer");
+    browser.visit(&format!("{}/#/pins", board.url()));
+    browser.shows("#pins", "replaced; kept until");
+    browser.inspect_widths("pin-replaced");
+    browser.click("Failed 2");
+    browser.wait("!document.querySelector('#unfetched-pins').hidden");
+    browser.inspect_widths("pins-never-fetched");
+    ["Never fetched", "Remove them …", "Unpin"].iter().for_each(|label| browser.click(label));
+    browser.shows("#toast", "Removed 1 pin, and kept 1 pin");
+    assert_eq!(board.pinned_cids(), [cid_of(1)]);
+    browser.click("Undo");
+    becomes(2, || board.pinned_cids().len());
+}

@@ -338,6 +338,7 @@ mod tests {
             "# mine\r{A}\r{B}\r",
             "```\n{A}\n{B}\n```\n",
             "{A},,\n{B},,\n,,\n",
+            "ipfs://ipfs/{A}\nipfs://ipfs/{B}/\n",
             "ipfs://{A}\nhttps://ipfs.io/ipfs/{B}\n",
             "[\"{A}\", \"{B}\"]",
             "[\n  \"{A}\",\n  \"{B}\"\n]\n",

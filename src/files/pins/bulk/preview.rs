@@ -1,6 +1,6 @@
 //! Dry run of an import: streams the pins that it would write, then the summary.
 
-use super::{Batches, ImportSummary, Importer};
+use super::{ImportSummary, Importer, ResolvedBatches};
 use crate::FileService;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
@@ -38,7 +38,7 @@ impl FileService {
         self.local.catch_up().await?;
         let service = self.clone();
         let importer = Arc::new(Importer { files: self.view(by), options });
-        let begin = Some((Batches::of(lines), ImportSummary::default()));
+        let begin = Some((ResolvedBatches::new(lines, &importer.files, false), ImportSummary::default()));
         let planned = stream::try_unfold(begin, move |state| {
             let service = service.clone();
             let importer = importer.clone();
@@ -47,7 +47,7 @@ impl FileService {
                 let Some(batch) = batches.next().await? else {
                     return Ok(Some((vec![PlannedPin::Sum(sum)], None)));
                 };
-                let batch = Arc::new(service.resolve_paths(batch, None).await);
+                let batch = Arc::new(batch);
                 let mut checked = service.check_lines(batch, importer).await?;
                 let mut pins = checked.ready;
                 pins.extend(checked.shrinking.into_iter().map(|shrinking| shrinking.ready));

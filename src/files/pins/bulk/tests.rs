@@ -1,6 +1,7 @@
 //! The parts of an import that need no cluster: how lines become batches, and what is decided about a pin.
 
 use super::*;
+use futures::stream;
 use pinfold_allocator::Candidate;
 
 fn cid(n: u64) -> Cid {

@@ -87,6 +87,10 @@ struct PeerView {
     progress: Instant,
     /// It was silent and has sent no wanted block since. It is still asked, but nobody waits for it.
     has_stalled: bool,
+    /// When it was sent the first want since its last answer of any kind.
+    unanswered: Option<Instant>,
+    /// That was [`STALL_TIMEOUT`] ago, so its silence counts as "don't have".
+    is_mute: bool,
     refreshed: Instant,
     /// The next message replaces the peer's whole list.
     full: bool,
@@ -102,6 +106,8 @@ impl PeerView {
             loading: 0,
             progress: now,
             has_stalled: false,
+            unanswered: None,
+            is_mute: false,
             refreshed: now,
             full: true,
             allowed: UNASKED_BLOCKS,
@@ -124,6 +130,10 @@ impl PeerView {
             self.dirty.push_back(*cid);
         }
         true
+    }
+
+    fn note_answer(&mut self) {
+        (self.unanswered, self.is_mute) = (None, false);
     }
 
     /// The peer has dropped the want by itself, by answering it.
@@ -226,7 +236,11 @@ impl Client {
 
     /// Whether this block is wanted, and every peer has said that it lacks it.
     pub fn is_unavailable(&self, cid: &Cid) -> bool {
-        self.wants.get(cid).is_some_and(|want| self.peers.keys().all(|peer| want.without.contains(peer)))
+        self.wants.get(cid).is_some_and(|want| {
+            self.peers
+                .iter()
+                .all(|(peer, view)| want.without.contains(peer) || view.is_mute && want.asked != Some(*peer))
+        })
     }
 
     /// Peers whose outbox has changed since the last call.
@@ -330,6 +344,9 @@ impl Client {
     pub fn count(&mut self, peer: &PeerId, blocks: u64, any_wanted: bool, now: Instant) -> bool {
         let Some(view) = self.peers.get_mut(peer) else { return true };
         view.received += blocks;
+        if blocks > 0 {
+            view.note_answer();
+        }
         if any_wanted {
             (view.progress, view.has_stalled, self.progress) = (now, false, Some(now));
         }
@@ -355,6 +372,7 @@ impl Client {
     }
 
     pub fn have(&mut self, peer: &PeerId, cid: &Cid, now: Instant) {
+        self.peers.entry(*peer).and_modify(PeerView::note_answer);
         let Some(want) = self.wants.get_mut(cid) else {
             if let Some(view) = self.peers.get_mut(peer) {
                 view.settled(cid);
@@ -377,6 +395,7 @@ impl Client {
 
     /// A peer says that it does not have a block.
     pub fn dont_have(&mut self, peer: &PeerId, cid: &Cid, now: Instant) {
+        self.peers.entry(*peer).and_modify(PeerView::note_answer);
         let Some(want) = self.wants.get_mut(cid) else { return };
         if !self.peers.contains_key(peer) {
             return;
@@ -401,6 +420,13 @@ impl Client {
 
     /// Moves requests away from stalled peers, and resends want-lists that are due for a refresh.
     pub fn tick(&mut self, now: Instant) {
+        for (peer, view) in &mut self.peers {
+            // Members in zones withhold answers, or send them over a slow link.
+            let may_be_late = self.zones.near.contains(peer) || self.zones.far.contains(peer);
+            view.unanswered.take_if(|_| view.told.is_empty() && !view.is_mute);
+            view.is_mute = !may_be_late
+                && view.unanswered.is_some_and(|since| now.duration_since(since) >= STALL_TIMEOUT);
+        }
         let stalled: Vec<PeerId> = self
             .peers
             .iter()
@@ -467,6 +493,7 @@ impl Client {
                 let cancel = told.desired.is_none();
                 told.sent = told.desired;
                 view.allowed += u64::from(!cancel);
+                view.unanswered = view.unanswered.or((!cancel).then_some(now));
                 entries.push(WantlistEntry { cid, priority: 1, kind, cancel, send_dont_have: !cancel });
             }
             if told.desired.is_none() {
@@ -810,6 +837,20 @@ mod tests {
         assert_eq!(bench.drain_outbox(&b), [(cid, Some(Block))]);
         let (entries, full) = bench.client.take(&a, 10, bench.now).expect("again");
         assert_eq!((entries.len(), entries[0].kind, full), (1, Block, true));
+    }
+
+    #[test]
+    fn a_peer_that_never_answers_counts_as_lacking_until_it_does() {
+        let ([a, mute, _], cid) = (peers(), raw_cid(b"1"));
+        let mut bench = Bench::new(&[a, mute]);
+        let _waiter = bench.want(cid);
+        bench.drain_outbox(&mute);
+        bench.client.dont_have(&a, &cid, bench.now);
+        assert!(!bench.client.is_unavailable(&cid));
+        bench.client.tick(bench.now + STALL_TIMEOUT);
+        assert!(bench.client.is_unavailable(&cid));
+        bench.client.dont_have(&mute, &raw_cid(b"2"), bench.now);
+        assert!(!bench.client.is_unavailable(&cid));
     }
 
     #[test]

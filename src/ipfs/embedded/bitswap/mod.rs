@@ -40,16 +40,18 @@ use libp2p::PeerId;
 use link::Shared;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
+use pinfold_base::runtime::{self, Backoff};
 use pinfold_net::Host;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The protocol, as negotiated per stream.
 pub const PROTOCOL: &str = "/ipfs/bitswap/1.2.0";
 /// Limit on concurrent fetches across all callers; further ones queue. It is below the 1,024 wants that Kubo
 /// keeps per peer, so Kubo never drops one.
 pub const MAX_ACTIVE: usize = 1_000;
+const ANSWER_POLL: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
 
 /// Where blocks to serve come from. Called on the blocking pool, many times per batch.
 pub trait BlockSource: Send + Sync + 'static {
@@ -62,7 +64,7 @@ pub trait BlockSource: Send + Sync + 'static {
     fn size(&self, cid: &Cid) -> Result<Option<u64>>;
     /// How long to delay the next message to a public peer, because the cluster needs the disk and the
     /// network.
-    fn delay(&self) -> Option<std::time::Duration> {
+    fn delay(&self) -> Option<Duration> {
         None
     }
 }
@@ -133,6 +135,21 @@ impl Bitswap {
     #[boxed]
     pub async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         self.fetch_in(COMMON, cid).await
+    }
+
+    /// Like [`Bitswap::fetch`], but fails once every connected peer has said that it lacks the block, or after `limit`.
+    #[boxed]
+    pub async fn fetch_if_offered(&self, cid: Cid, limit: Duration) -> Result<Bytes> {
+        let refused = async {
+            let mut backoff = ANSWER_POLL;
+            while !self.is_unavailable(&cid) {
+                runtime::sleep(backoff.pause()).await;
+                backoff.failed();
+            }
+            Err(Error::not_found(format!("no connected node has {cid}")))
+        };
+        runtime::timeout(limit, "the connected nodes", smol::future::or(self.session().fetch(cid), refused))
+            .await
     }
 
     /// A group of fetches that belong together, such as the walk over one DAG: peers that served one of them

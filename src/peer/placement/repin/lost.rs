@@ -58,6 +58,9 @@ pub struct StrandedPart {
     /// Whether the pin is kept only by ordinary files, which no unpin removes.
     #[serde(default)]
     pub files_only: bool,
+    /// An old version that is kept until this pin is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }
 
 impl PlacementService {
@@ -76,7 +79,13 @@ impl PlacementService {
         let name = self.name_for(cid, Viewer::Other).await?;
         let (tree, Some(pin)) = (self.local.tree(), self.local.find(&cid)?) else { return Ok(None) };
         let files_only = pin.is_only_filed() && !runtime::unblock(move || tree.is_listed_entry(&pin)).await?;
-        Ok(Some(StrandedPart { peer: board.to_string(), cid: cid.to_string(), name, files_only }))
+        Ok(Some(StrandedPart {
+            peer: board.to_string(),
+            cid: cid.to_string(),
+            name,
+            files_only,
+            replaces: None,
+        }))
     }
 
     /// Runs the `removal` of a peer that hands nothing over. Returns a message naming its pins that no
@@ -128,16 +137,19 @@ impl PlacementService {
             let in_reach =
                 |other: &PeerId| *other != peer && (*other == self.local.me || host.is_connected(other));
             let held = self.ask_held(&pins, in_reach).await;
+            let mut keys = Vec::new();
             for pin in pins {
                 if pin.holders.iter().any(|holder| held.get(&(*holder, pin.cid)) == Some(&CopyState::Pinned))
                 {
                     continue;
                 }
                 lost.count += 1;
+                keys.push(pin.cid.to_bytes());
                 if lost.names.len() < MAX_NAMED {
                     lost.names.push(self.name_for(pin.cid, viewer.clone()).await?);
                 }
             }
+            self.local.tracker().note_lost(&keys).await?;
         }
         Ok(())
     }

@@ -1,0 +1,55 @@
+//! Ending the claims of a pin in favour of another CID, whose content may not be here yet.
+
+use crate::Files;
+use cid::Cid;
+use pinfold_base::error::{Kind, Result};
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::UnpinOutcome;
+use pinfold_state::replacement::ReplacedClaim;
+use pinfold_state::tree::{ClaimEnd, NodePath, ROOT};
+
+impl Files {
+    /// Like [`Files::unpin`], but the content stays until `successor`, which is pinned, has its copies.
+    #[boxed]
+    pub async fn unpin_for(&self, old: Cid, successor: Cid) -> Result<()> {
+        let pins = &self.service.pins;
+        if !pins.keeps_replaced() {
+            return self.unpin(old, None).await.map(drop);
+        }
+        self.principal.check_admin("unpin")?;
+        self.service.local.check_writable()?;
+        self.check_cid(&old)?;
+        let was_plain = self.service.local.find(&old)?.is_some_and(|pin| !pin.only_requested);
+        let has_ended_any = match pins.commit_replacement(old, ReplacedClaim::Pin, successor, None).await {
+            Err(error) if error.kind() == Kind::NotFound => false,
+            done => done.map(|()| true)?,
+        };
+        if was_plain {
+            return Ok(());
+        }
+        // An entry that no claim can stand in for keeps its content in Removed.
+        let ending =
+            if self.keep_added_for(old, successor).await? { ClaimEnd::Unpin } else { ClaimEnd::Removal };
+        let has_entries = !self.added(old).await?.is_empty();
+        if !has_entries && !has_ended_any {
+            return self.check_no_file_has(old).await;
+        }
+        self.end_added(old, None, ending, &mut UnpinOutcome::default()).await.map(drop)
+    }
+
+    /// Gives the added entries of `old` a claim that outlasts them. Returns whether that was possible.
+    async fn keep_added_for(&self, old: Cid, successor: Cid) -> Result<bool> {
+        let mut entries = self.added(old).await?;
+        let is_open = |path: &NodePath| {
+            path.node.terms.claim.added().is_some() && path.area() == ROOT && path.access().is_none()
+        };
+        entries.retain(|(path, _)| is_open(path));
+        let lasting = entries.iter().max_by_key(|(_, added)| added.expires.unwrap_or(i64::MAX));
+        let Some((path, _)) = lasting else { return Ok(false) };
+        self.service
+            .pins
+            .commit_replacement(old, ReplacedClaim::Entry(path.node.id), successor, None)
+            .await?;
+        Ok(true)
+    }
+}

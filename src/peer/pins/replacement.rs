@@ -1,0 +1,354 @@
+//! Replaces pins, and ends the [claims of replaced pins](pinfold_state::replacement) when they have served.
+//!
+//! Only the leader reviews these claims. Every step names the claim that it has seen, and fails if that is gone.
+
+use super::unfetched::PinPast;
+use super::PinService;
+use crate::placement::copies::{CopyCounts, CopyVerdict};
+use crate::rpc::Handlers;
+use crate::timers::Timers;
+use async_trait::async_trait;
+use cid::Cid;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::random;
+use pinfold_base::runtime::{self, boxed, Backoff};
+use pinfold_base::types::FOLLOW_KEY;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_net::rpc::Method;
+use pinfold_state::replacement::{replaced_pins, ReplacePin, ReplacedClaim, Replacement};
+use pinfold_state::{version, Command, Pin, RequestChange, RequestId};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(20);
+/// A review is followed by a pause at least this many times as long.
+const REST_FACTOR: u32 = 10;
+const PAGE: usize = 256;
+/// Most versions that one review drops, or follows in one chain.
+const MAX_VERSIONS: usize = 1_000;
+
+/// Tells the leader that a claim has changed.
+const REVIEW: Method<(), ()> = Method::of_holders("cluster.review_replaced", crate::PEER_TIMEOUT);
+
+pub(super) fn answers(calls: &Handlers<'_, PinService>) {
+    calls.one(&REVIEW, |service, _, ()| {
+        service.claim_ended.notify();
+        Box::pin(async { Ok(()) })
+    });
+}
+
+/// Whether a replaced pin with the copies `old` can go. A successor that `is_superseded` itself need only be as
+/// safe, or versions would pile up while the cluster is short of boards.
+fn has_arrived(old: CopyCounts, new: CopyCounts, is_superseded: bool) -> bool {
+    let is_as_safe = new.there >= old.there.max(1);
+    match new.judge() {
+        CopyVerdict::Kept => is_as_safe || new.hopeful == 0,
+        _ => is_superseded && is_as_safe,
+    }
+}
+
+/// Where the chains of successors lead from a CID.
+enum ChainEnd {
+    /// To no pin that is wanted for its own sake.
+    Nowhere,
+    /// To such a pin, by this next version. `None` if the CID is one itself, or in doubt.
+    Wanted(Option<Cid>),
+}
+
+impl PinService {
+    pub fn keeps_replaced(&self) -> bool {
+        self.local.cluster_version() >= version::REPLACEMENTS
+    }
+
+    /// Keeps `old` in place of `claim`, until `successor` has its copies. See [`ReplacePin`].
+    ///
+    /// # Errors
+    /// NotFound if there is no such claim.
+    #[boxed]
+    pub async fn commit_replacement(
+        &self,
+        old: Cid,
+        claim: ReplacedClaim,
+        successor: Cid,
+        request: Option<Box<Pin>>,
+    ) -> Result<()> {
+        let change = ReplacePin { old, claim, successor, request, id: random::id()?, at: Timestamp::now() };
+        self.local.consensus.propose(Command::Replace(Box::new(change))).await?;
+        self.claim_ended.notify();
+        Ok(())
+    }
+
+    /// All claims of replaced pins.
+    pub fn replacements(&self) -> BoxStream<'_, Result<Replacement>> {
+        let pages = stream::try_unfold(None, move |after: Option<Cid>| async move {
+            let (cids, mut claims) = (replaced_pins(&self.local.tree(), after.as_ref(), PAGE)?, Vec::new());
+            for cid in &cids {
+                claims.extend(self.local.find(cid)?.iter().flat_map(Pin::replacements).map(Ok));
+            }
+            Ok::<_, Error>(cids.last().map(|last| (stream::iter(claims), Some(*last))))
+        });
+        pages.try_flatten().boxed()
+    }
+
+    /// The claims that wait for `newest`, directly or through other versions.
+    #[boxed]
+    pub async fn waiting_for(&self, newest: Cid) -> Result<Vec<Replacement>> {
+        let (mut found, mut seen, mut open) = (Vec::new(), HashSet::from([newest]), HashSet::from([newest]));
+        while !open.is_empty() && found.len() < MAX_VERSIONS {
+            let waiting =
+                self.replacements().try_filter(|claim| std::future::ready(open.contains(&claim.successor)));
+            let waiting: Vec<Replacement> = waiting.take(MAX_VERSIONS).try_collect().await?;
+            open = waiting.iter().map(|claim| claim.id.cid).filter(|cid| seen.insert(*cid)).collect();
+            found.extend(waiting);
+        }
+        Ok(found)
+    }
+
+    /// Before a replaced pin goes, has its own predecessors wait for its successor.
+    #[boxed]
+    pub(super) async fn bypass(&self, middle: &Cid) -> Result<()> {
+        let Some(last) = self.local.find(middle)?.and_then(|pin| pin.replacements().last()) else {
+            return Ok(());
+        };
+        let next = match self.follow_chain(*middle)? {
+            ChainEnd::Wanted(Some(next)) => next,
+            _ => last.successor,
+        };
+        for Replacement { id, successor, .. } in self.waiting_for(*middle).await? {
+            if successor == *middle && id.cid != next {
+                unless_outdated(
+                    self.commit_replacement(id.cid, ReplacedClaim::Request(id.id), next, None).await,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The earlier version of a followed name is listed as a pin, so it stays one when the newest is unpinned.
+    async fn resume_following(&self, cid: &Cid) -> Result<()> {
+        let Some(pin) = self.local.find(cid)? else { return Ok(()) };
+        let Some(name) = pin.formerly_followed().cloned() else { return Ok(()) };
+        let mut pin = Pin { requests: Vec::new(), ..pin.without_replacements() };
+        pin.metadata.insert(FOLLOW_KEY.to_owned(), name);
+        self.commit(pin).await.map(drop)
+    }
+
+    async fn review_replacements(&self, lagging: &[PeerId]) -> Result<()> {
+        let (mut claims, mut useless) = (self.replacements(), HashMap::new());
+        while let Some(claim) = claims.try_next().await? {
+            let found = unless_outdated(self.review_claim(&claim, lagging).await)?;
+            useless.extend(
+                found
+                    .filter(|_| useless.len() < MAX_VERSIONS)
+                    .map(|pin| (pin.cid, Vec::from_iter(pin.requests.iter().map(|claim| claim.id)))),
+            );
+        }
+        if useless.is_empty() {
+            return Ok(());
+        }
+        // A version goes only when no claim waits for it, since that claim would end too.
+        let mut claims = self.replacements();
+        while let Some(claim) = claims.try_next().await? {
+            useless.remove(&claim.successor);
+        }
+        for (cid, ids) in useless {
+            for id in ids.into_iter().filter(|_| self.local.leads()) {
+                unless_outdated(self.release(RequestId { cid, id }).await)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn release(&self, id: RequestId) -> Result<()> {
+        self.local.consensus.propose(Command::Request(RequestChange::End(id))).await?;
+        self.claim_ended.notify();
+        log::info!(target: "cluster", "{} is no longer kept for the pin that has replaced it", id.cid);
+        Ok(())
+    }
+
+    /// Ends a claim, or moves it past a successor that was replaced before it arrived. Returns a version that is of no more use.
+    async fn review_claim(&self, claim: &Replacement, lagging: &[PeerId]) -> Result<Option<Pin>> {
+        if self.has_expired(claim).await? {
+            if self
+                .local
+                .find(&claim.id.cid)?
+                .is_some_and(|old| old.only_requested && old.requests.len() == 1)
+            {
+                self.bypass(&claim.id.cid).await?;
+            }
+            return self.release(claim.id).await.map(|()| None);
+        }
+        let ChainEnd::Wanted(next) = self.follow_chain(claim.successor)? else {
+            self.resume_following(&claim.id.cid).await?;
+            return self.release(claim.id).await.map(|()| None);
+        };
+        let Some((old, new)) = self.local.find(&claim.id.cid)?.zip(self.local.find(&claim.successor)?) else {
+            return Ok(None);
+        };
+        let (before, after) =
+            futures::join!(self.recorded_copies(&old, lagging), self.recorded_copies(&new, lagging));
+        // The records do not show an unpin in Kubo, but the status does.
+        if has_arrived(before, after, next.is_some())
+            && has_arrived(
+                before,
+                self.placement.copies(&new, &self.status(&new.cid, false).await?),
+                next.is_some(),
+            )
+        {
+            // Earlier versions of a followed name would take the gap for an unpin.
+            if old.formerly_followed().is_some() {
+                self.bypass(&old.cid).await?;
+            }
+            return self.release(claim.id).await.map(|()| None);
+        }
+        let Some(next) = next else {
+            let is_empty = before.hopeful == 0
+                && self.never_arrived(&old, before).await?
+                && self.is_on_no_board(&old).await;
+            return Ok(is_empty.then_some(old));
+        };
+        if !self.never_arrived(&new, after).await? || after.hopeful > 0 && !self.is_on_no_board(&new).await {
+            return Ok(None);
+        }
+        if next == old.cid {
+            self.release(claim.id).await?;
+        } else {
+            self.commit_replacement(old.cid, ReplacedClaim::Request(claim.id.id), next, None).await?;
+        }
+        Ok(Some(new))
+    }
+
+    /// Whether a pin was replaced before any board had it in full. A board that is off may have it.
+    async fn never_arrived(&self, pin: &Pin, copies: CopyCounts) -> Result<bool> {
+        let check = self.unfetched_check();
+        let is_missing =
+            pin.is_only_replaced() && copies.there + copies.silent == 0 && !check.answering_boards().1;
+        Ok(is_missing && check.pasts(vec![pin.cid]).await? != [PinPast::Unknown])
+    }
+
+    async fn is_on_no_board(&self, pin: &Pin) -> bool {
+        !self.placement.on_no_board(vec![pin.cid]).await.is_empty()
+    }
+
+    async fn has_expired(&self, claim: &Replacement) -> Result<bool> {
+        let Some(date) = claim.expires.filter(|date| *date <= Timestamp::now().secs) else {
+            return Ok(false);
+        };
+        let is_confirmed = self.local.confirmed_time().await.is_ok_and(|now| date <= now.secs);
+        Ok(is_confirmed && !Timers(&self.local).is_running(claim.id.cid.into(), date)?)
+    }
+
+    /// Chains fork and loop when a pin goes back to an earlier version, so this looks for the shortest.
+    fn follow_chain(&self, first: Cid) -> Result<ChainEnd> {
+        let (applied, mut open, mut seen) =
+            (self.local.state.applied(), VecDeque::from([(first, None)]), HashSet::from([first]));
+        let mut ways = Vec::new();
+        while let Some((cid, by)) = open.pop_front() {
+            let Some(pin) = self.local.find(&cid)? else { continue };
+            if !pin.is_only_replaced() || seen.len() > MAX_VERSIONS {
+                ways.push(by);
+                continue;
+            }
+            let successors =
+                pin.replacements().map(|claim| claim.successor).filter(|next| seen.insert(*next));
+            open.extend(successors.map(|next| (next, by.or(Some(next)))));
+        }
+        if let Some(way) = ways.first() {
+            // Several requests shared this version and have moved on to different ones. Any may be the one to wait for.
+            return Ok(ChainEnd::Wanted(way.filter(|_| ways.iter().all(|other| other == way))));
+        }
+        // A chain that has changed meanwhile may only seem broken.
+        let is_certain = seen.len() == 1 || applied == self.local.state.applied();
+        Ok(if is_certain { ChainEnd::Nowhere } else { ChainEnd::Wanted(None) })
+    }
+}
+
+fn unless_outdated<T: Default>(done: Result<T>) -> Result<T> {
+    match done {
+        Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Conflict) => Ok(T::default()),
+        done => done,
+    }
+}
+
+pub(super) struct ReplacementReview {
+    service: Arc<PinService>,
+    /// Starts over with each change.
+    backoff: Backoff,
+    rest: Duration,
+}
+
+impl ReplacementReview {
+    pub(super) fn new(service: &Arc<PinService>) -> Self {
+        ReplacementReview {
+            service: service.clone(),
+            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
+            rest: Duration::ZERO,
+        }
+    }
+}
+
+#[async_trait]
+impl Worker for ReplacementReview {
+    fn name(&self) -> String {
+        "replaced-pins".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        runtime::sleep(std::mem::take(&mut self.rest).max(FIRST_PAUSE)).await;
+        let changed = runtime::timeout(self.backoff.pause(), "", async {
+            self.service.claim_ended.wait().await;
+            Ok(())
+        });
+        let has_changed = changed.await.is_ok();
+        self.backoff.note(has_changed);
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let local = &self.service.local;
+        let Some(leader) = local.consensus.leader().map(|leader| leader.peer_id) else { return Ok(()) };
+        let has_turn = leader == local.me || self.backoff.pause() == FIRST_PAUSE;
+        if !has_turn || replaced_pins(&local.tree(), None, 1)?.is_empty() {
+            return Ok(());
+        }
+        if leader != local.me {
+            return local.rpc.ask(leader, &REVIEW, &()).await;
+        }
+        local.catch_up().await?;
+        let lagging = self.service.lagging().await;
+        let began = std::time::Instant::now();
+        let reviewed = self.service.review_replacements(&lagging).await;
+        self.rest = began.elapsed() * REST_FACTOR;
+        reviewed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::placement::copies::HolderStatus;
+    use pinfold_tracker::TrackerStatus::{ClusterError, PinError, Pinned, Pinning};
+
+    #[test]
+    fn the_old_pin_waits_for_the_copies_that_are_needed_or_coming() {
+        for (fewest, old, new, verdicts) in [
+            (1, [Pinned, Pinned], [Pinned, Pinning], [false, false]),
+            (1, [Pinned, Pinned], [Pinned, PinError], [true, true]),
+            (2, [Pinned, Pinned], [Pinned, PinError], [false, false]),
+            (2, [Pinned, ClusterError], [Pinned, ClusterError], [false, true]),
+            (2, [PinError, PinError], [PinError, PinError], [false, false]),
+        ] {
+            let [before, after] = [old, new]
+                .map(|on| CopyCounts::of(fewest, on.map(|status| HolderStatus { status, attempts: 1 })));
+            assert_eq!(
+                [false, true].map(|is_superseded| has_arrived(before, after, is_superseded)),
+                verdicts,
+                "{old:?} {new:?}"
+            );
+        }
+    }
+}
