@@ -215,8 +215,9 @@ pub fn examine(
         if let Err(cause) = removable::check_present(&place) {
             findings.add("blocks", "disk", false, cause.message(), "check again once the disk is connected");
         }
-        report.blocks = blocks::scan(&blocks, lock.is_none(), options.blocks, progress, &mut findings);
-        report.findings.extend(findings.done());
+        let store = examine_blocks(&blocks, lock.is_none(), options.blocks, progress);
+        report.blocks = store.blocks;
+        report.findings.extend(findings.done().into_iter().chain(store.findings));
     }
     for finding in &mut report.findings {
         finding.fix = of(folder.path(), &finding.fix);
@@ -224,10 +225,15 @@ pub fn examine(
     Ok(report)
 }
 
-/// Checks the folder of a stopped embedded node, reading every block.
-pub fn examine_blocks(folder: &Path) -> CheckReport {
+/// Checks the folder of an embedded node. `beside` means that a running daemon has it open.
+pub fn examine_blocks(
+    folder: &Path,
+    beside: bool,
+    reads_all: bool,
+    progress: &mut dyn FnMut(u64, u64),
+) -> CheckReport {
     let (mut report, mut findings) = (CheckReport::default(), Findings::default());
-    report.blocks = blocks::scan(folder, false, true, &mut |_, _| (), &mut findings);
+    report.blocks = blocks::scan(folder, beside, reads_all, progress, &mut findings);
     report.findings = findings.done();
     report
 }

@@ -227,7 +227,7 @@ impl FlipTarget {
     fn is_damaged(self, at: &Path) -> bool {
         match self {
             FlipTarget::Data => check::examine_data(at, false),
-            FlipTarget::Blocks => check::examine_blocks(at),
+            FlipTarget::Blocks => check::examine_blocks(at, false, true, &mut |_, _| ()),
         }
         .is_damaged()
     }
