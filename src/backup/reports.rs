@@ -79,7 +79,8 @@ pub(crate) fn quotable(error: &str) -> String {
     }
 }
 
-/// The guard for errors, which are written without knowing their reader. They put names in quotes or after a CID.
+/// The guard for errors, which are written without knowing their reader. They put names in quotes or after a
+/// CID.
 pub(crate) fn without_names(error: &str) -> String {
     let text = match error.split_once('"') {
         None => error.to_owned(),

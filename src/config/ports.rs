@@ -81,7 +81,8 @@ fn take(hosts: &[HostPort], port: u16) -> std::io::Result<()> {
     try_bind(hosts, port).and_then(|()| reserve(port))
 }
 
-/// Leaves a free port in TIME_WAIT. For a minute, Linux then gives it to no outgoing connection, but a listener may take it.
+/// Leaves a free port in TIME_WAIT. For a minute, Linux then gives it to no outgoing connection, but a
+/// listener may take it.
 fn reserve_any() -> std::io::Result<u16> {
     let listener = TcpListener::bind(("127.0.0.1", 0))?;
     let address = listener.local_addr()?;

@@ -18,6 +18,8 @@ use serde::{Deserialize, Serialize};
 
 /// The metadata key of the claim's expiry, in seconds since 1970.
 const EXPIRES_KEY: &str = "pinfold.replaced-until";
+/// The metadata key of the id of the added entry that the claim comes from.
+const ENTRY_KEY: &str = "pinfold.replaced-entry";
 /// Larger metadata is not passed on to the claim, which needs room for its own keys.
 const MAX_INHERITED: usize = MAX_REQUEST_METADATA - 1_024;
 const PREFIX: &[u8] = b"replaced/";
@@ -28,7 +30,7 @@ const REPLACE: CommandTag = (FORMAT_18, 0);
 pub enum ReplacedClaim {
     /// One request, or with 0 the plain pin. A claim that was replaced before gets the new successor.
     Request(u64),
-    /// The plain pin and the requests.
+    /// The plain pin and the requests. If all were replaced before, they get the new successor.
     Pin,
     /// An added entry, which the proposer ends afterwards.
     Entry(EntryId),
@@ -40,7 +42,8 @@ pub struct ReplacePin {
     pub old: Cid,
     pub claim: ReplacedClaim,
     pub successor: Cid,
-    /// A request for the successor, as for [`RequestChange::Add`](super::RequestChange::Add). Without one, the successor must be pinned.
+    /// A request for the successor, as for [`RequestChange::Add`](super::RequestChange::Add). Without one,
+    /// the successor must be pinned.
     pub request: Option<Box<Pin>>,
     /// The id of the new claim; never 0.
     pub id: u64,
@@ -54,9 +57,15 @@ pub struct Replacement {
     pub successor: Cid,
     /// In seconds since 1970.
     pub expires: Option<i64>,
+    /// The added entry that was replaced, if it was one.
+    pub entry: Option<EntryId>,
 }
 
 impl PinRequest {
+    fn entry(&self) -> Option<EntryId> {
+        self.successor().and(self.metadata.get(ENTRY_KEY))?.parse().ok()
+    }
+
     /// `None` unless this is the claim of a replaced pin.
     pub fn successor(&self) -> Option<Cid> {
         self.metadata.get(REPLACED_BY_KEY).filter(|_| self.is_replaced())?.parse().ok()
@@ -72,7 +81,12 @@ impl Pin {
     pub fn replacements(&self) -> impl Iterator<Item = Replacement> + '_ {
         self.requests.iter().filter_map(|request| {
             let id = RequestId { cid: self.cid, id: request.id };
-            Some(Replacement { id, successor: request.successor()?, expires: request.expires() })
+            Some(Replacement {
+                id,
+                successor: request.successor()?,
+                expires: request.expires(),
+                entry: request.entry(),
+            })
         })
     }
 
@@ -83,14 +97,22 @@ impl Pin {
 
     /// Removes the metadata that a replacement has added, before a new pin is made from this record.
     pub fn drop_replacement_keys(&mut self) {
-        self.metadata.retain(|key, _| ![REPLACED_BY_KEY, EXPIRES_KEY].contains(&key.as_str()));
+        self.metadata.retain(|key, _| ![REPLACED_BY_KEY, EXPIRES_KEY, ENTRY_KEY].contains(&key.as_str()));
     }
 
     /// Turns a replaced pin back into a plain one. Lists are imported line by line, and the claim would end
     /// if its successor came later.
     #[must_use]
     pub fn without_replacements(mut self) -> Pin {
-        if self.only_requested && self.replacements().next().is_some() {
+        if let Some(claim) =
+            self.requests.iter().find(|request| self.only_requested && request.successor().is_some())
+        {
+            let mark = self
+                .mark()
+                .filter(|is_public| !is_public || self.is_only_replaced())
+                .or(self.replaced_mark());
+            (self.name, self.metadata) = (claim.name.clone(), claim.metadata.clone());
+            self.set_mark(mark);
             let expiries: Option<Vec<i64>> = self.replacements().map(|claim| claim.expires).collect();
             self.expire_at =
                 expiries.into_iter().flatten().max().map_or(Timestamp::ZERO, Timestamp::from_secs);
@@ -101,8 +123,8 @@ impl Pin {
         self
     }
 
-    /// The mark that pinning a replaced pin again keeps.
-    pub(super) fn replaced_mark(&self) -> Option<bool> {
+    /// The mark of its replaced claims.
+    pub fn replaced_mark(&self) -> Option<bool> {
         self.requests
             .iter()
             .filter(|request| request.successor().is_some())
@@ -144,6 +166,7 @@ pub(super) fn update_index(txn: &mut Transaction, pin: &Pin) -> Result<()> {
 struct FormerClaim {
     label: PinRequest,
     share: ClaimShare,
+    entry: Option<EntryId>,
     expires: Option<i64>,
 }
 
@@ -153,6 +176,7 @@ impl FormerClaim {
         claims.unpin();
         Some(FormerClaim {
             label: PinRequest::own(&claims.record),
+            entry: None,
             share,
             expires: (!expiry.is_zero()).then_some(expiry.secs),
         })
@@ -168,12 +192,14 @@ impl FormerClaim {
         let copies = claims.shares.requests.map_or(claims.record.factors(), |all| all.copies);
         Ok(FormerClaim {
             share: ClaimShare { copies, public: mark_in(&label.metadata) },
+            entry: label.entry(),
             expires: label.expires(),
             label,
         })
     }
 
-    /// An entry in Removed or in a restricted folder is refused, because a request would show its content to others.
+    /// An entry in Removed or in a restricted folder is refused, because a request would show its content to
+    /// others.
     fn of_entry(txn: &Transaction, claims: &Claims, id: EntryId) -> Result<Option<FormerClaim>> {
         let path = txn.path_to(id)?.filter(|path| path.node.own_pin() == Some(claims.record.cid));
         let Some((path, files)) = path.zip(claims.shares.files) else { return Ok(None) };
@@ -184,7 +210,12 @@ impl FormerClaim {
                 metadata: added.metadata.clone(),
                 ..PinRequest::own(&claims.record)
             },
-            share: ClaimShare { public: mark_in(&added.metadata), ..files },
+            // Nothing would end the mark if the folder were restricted later.
+            share: ClaimShare {
+                public: if path.node.folder == ROOT { mark_in(&added.metadata) } else { Some(false) },
+                ..files
+            },
+            entry: Some(id),
             expires: added.expires,
         }))
     }
@@ -209,6 +240,7 @@ impl FormerClaim {
         for (key, value) in [
             (REPLACED_BY_KEY, Some(change.successor.to_string())),
             (EXPIRES_KEY, self.expires.map(|date| date.to_string())),
+            (ENTRY_KEY, self.entry.map(|id| id.to_string())),
             (PUBLIC_KEY, self.share.public.map(|mark| mark.to_string())),
         ] {
             metadata.remove(key);
@@ -233,6 +265,7 @@ impl ReplacePin {
         match self.claim {
             ReplacedClaim::Entry(id) => return Ok(FormerClaim::of_entry(txn, claims, id)?),
             ReplacedClaim::Request(id) => ended.retain(|request| request.id == id),
+            ReplacedClaim::Pin if claims.record.is_only_replaced() => {}
             ReplacedClaim::Pin => ended.retain(|request| request.successor().is_none()),
         }
         let mut former = Vec::new();

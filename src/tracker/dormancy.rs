@@ -42,7 +42,8 @@ const PROBE_EVERY: Duration = Duration::from_secs(3_600);
 /// Late arrivals beyond this many are left to the other holders' own rounds.
 const MAX_UNANNOUNCED: usize = 10_000;
 
-/// The seconds between two attempts at a pin that has been failing for `age` seconds; `None` if it is not dormant.
+/// The seconds between two attempts at a pin that has been failing for `age` seconds; `None` if it is not
+/// dormant.
 fn interval(age: i64) -> Option<i64> {
     (0..=MAX_HALVINGS).map(|halvings| DAY >> halvings).find(|interval| *interval <= age / AGE_DIVISOR)
 }
@@ -146,7 +147,8 @@ impl Inner {
         true
     }
 
-    /// An upload or another pin may have brought the blocks of a dormant pin. The disks were awake for that anyway.
+    /// An upload or another pin may have brought the blocks of a dormant pin. The disks were awake for that
+    /// anyway.
     fn probe_after_changes(&self) {
         let changes = self.store.applied().index + self.pinned.load(SeqCst);
         let mut last = self.dormancy.probed.lock();

@@ -131,7 +131,8 @@ impl TrackerRecord {
         self.missing_content().is_some() && self.note().is_some()
     }
 
-    /// Whether this attempt has come no further than the `earlier` one. The first sentence of an error says where it was stuck.
+    /// Whether this attempt has come no further than the `earlier` one. The first sentence of an error says
+    /// where it was stuck.
     pub(super) fn repeats(&self, earlier: &TrackerRecord) -> bool {
         let is_stuck_alike = self.missing_content() == Some(FetchObstacle::NoProvider)
             || stall::was_cut_short(&self.error)

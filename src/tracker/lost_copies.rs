@@ -1,5 +1,5 @@
 //! The pins whose copies on this peer were already lost when failover took them away, and those that were
-//! lost with a board that this peer has removed.
+//! lost with a board that was removed.
 //!
 //! A pin's record goes with its allocation. Without this list, no board would then know that the cluster ever
 //! had the content, and a backup would take it for a pin that was never fetched. So the record stays until

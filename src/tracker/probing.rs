@@ -111,7 +111,8 @@ impl Inner {
         self.ipfs.embedded().map_or(DAEMON_PROBES_AT_ONCE, |_| PROBES_AT_ONCE)
     }
 
-    /// The pin and its next attempt, if it waits for content. Dormant and incomplete pins count only if `is_thorough`.
+    /// The pin and its next attempt, if it waits for content. Dormant and incomplete pins count only if
+    /// `is_thorough`.
     fn probe_target(&self, key: &[u8], is_thorough: bool) -> Result<Option<(Pin, u32)>> {
         let pending = self.queue.lock().get(key).copied();
         let attempt = match (pending, self.record(key)?) {
@@ -139,7 +140,8 @@ impl Inner {
         // The pin's own attempt reports what is wrong.
         let found = self.ipfs.probe(&pin.cid, pin.mode).await.unwrap_or(Availability::Unknown);
         let Some((_, attempt)) = self.probe_target(&key, true)? else { return Ok(false) };
-        // A pin that has failed may lack a later block, and must not hold up uploads. A daemon is asked only for the root.
+        // A pin that has failed may lack a later block, and must not hold up uploads. A daemon is asked only
+        // for the root.
         let is_doubtful = attempt > 1 || !is_urgent && self.ipfs.embedded().is_none();
         let found = if is_doubtful && found == Availability::Local { Availability::Nearby } else { found };
         let mut queue = self.queue.lock();
@@ -157,7 +159,9 @@ impl Inner {
 pub(super) async fn probe_recent(inner: Arc<Inner>) {
     let _ = inner.ipfs.opened().await;
     let probe = |key| async {
-        runtime::sleep(PATIENCE).await;
+        if !inner.queue.lock().has_stalled(inner.now()) {
+            runtime::sleep(PATIENCE).await;
+        }
         report(inner.probe(key, true).await.map(drop));
     };
     inner.probes.recent.1.clone().for_each_concurrent(inner.probes_at_once(), probe).await;

@@ -67,7 +67,8 @@ impl RequestFilter {
             })
     }
 
-    /// The creation times of a pin's matching requests. Older versions of a name are never listed, and replaced pins only in a search.
+    /// The creation times of a pin's matching requests. Older versions of a name are never listed, and
+    /// replaced pins only in a search.
     pub(super) fn of(&self, pin: &Pin, pins: &PinView) -> Vec<Timestamp> {
         if self.only_marked && pin.mark() != Some(true) {
             return Vec::new();

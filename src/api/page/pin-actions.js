@@ -116,8 +116,8 @@ async function unpin(pins) {
   try {
     for (const { cid } of pins) {
       const record = await ask(`pins/${cid}/plain`, "DELETE");
-      // With requests or files, the record mixes their options, and would come back as a different pin.
-      if (!record.requests?.length && !record.unpinned) records.push(JSON.stringify(record));
+      // With requests or files, the record would come back as a different pin. Old versions would not come back.
+      if (!record.requests?.length && !record.unpinned && !record.frees) records.push(JSON.stringify(record));
     }
     toast(`${called(pins)} ${pins.length === 1 ? "was" : "were"} removed.`, records.length === pins.length ? undo : undefined);
   } catch (error) {

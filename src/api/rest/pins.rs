@@ -23,15 +23,17 @@ const STATUSES_AT_ONCE: usize = 8;
 /// Pins serialised per batch. A slow reader keeps two batches in memory.
 const PINS_TOGETHER: usize = 250;
 
-fn unpin_answer((pin, unpinned): (Pin, Option<UnpinOutcome>)) -> Result<Response> {
+fn unpin_answer((pin, unpinned): (Pin, Option<UnpinOutcome>), frees: Vec<String>) -> Result<Response> {
     #[derive(serde::Serialize)]
     struct Answer {
         #[serde(flatten)]
         pin: PinJson,
         #[serde(skip_serializing_if = "Option::is_none")]
         unpinned: Option<UnpinOutcome>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        frees: Vec<String>,
     }
-    answer(&Answer { pin: pin.to_json(), unpinned })
+    answer(&Answer { pin: pin.to_json(), unpinned, frees })
 }
 
 impl Rest {
@@ -58,12 +60,15 @@ impl Rest {
     }
 
     async fn unpin_cid(&self, cid: Cid, call: &RestCall) -> Result<Response> {
-        unpin_answer(self.files(call).unpin(cid, call.query.get("entry")).await?)
+        let frees = self.pins(call)?.freed_with(cid).await?;
+        unpin_answer(self.files(call).unpin(cid, call.query.get("entry")).await?, frees)
     }
 
     /// A separate route, because an older peer would ignore a query option and remove the entries.
     pub(super) async fn unpin_plain(&self, call: &RestCall) -> Result<Response> {
-        unpin_answer(self.files(call).unpin_sparing_entries(decode_cid(call.word(1))?).await?)
+        let cid = decode_cid(call.word(1))?;
+        let frees = self.pins(call)?.freed_with(cid).await?;
+        unpin_answer(self.files(call).unpin_sparing_entries(cid).await?, frees)
     }
 
     pub(super) async fn unfetched(&self, call: &RestCall) -> Result<Response> {

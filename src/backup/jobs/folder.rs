@@ -73,7 +73,8 @@ impl OpenFolder {
         matches!((self.file.metadata(), other.metadata()), (Ok(own), Ok(other)) if own.dev() == other.dev())
     }
 
-    /// Only shown, never acted on. The stored record has no value for "unknown", so that is 0, and a full disk has 1.
+    /// Only shown, never acted on. The stored record has no value for "unknown", so that is 0, and a full
+    /// disk has 1.
     pub fn free_bytes(&self) -> u64 {
         VolumeSpace::of(&self.file).map_or(0, |disk| disk.free.max(1))
     }

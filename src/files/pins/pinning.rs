@@ -235,7 +235,12 @@ impl Files {
         }
         let made = self.service.pins.request(cid, &marked, instead_of.filter(|_| entry.is_none())).await?;
         if let Some(old) = entry.filter(|old| *old != cid) {
+            self.keep_added_for(old, cid).await?;
             self.remove_added(old).await?;
+            // The entry in Removed would otherwise lend its mark to the claim.
+            if self.service.local.find(&old)?.is_some_and(|pin| pin.replaced_mark() == Some(false)) {
+                self.unpublish_replaced(old).await?;
+            }
         }
         if options.is_public() {
             self.audit_mark(&cid, true).await;

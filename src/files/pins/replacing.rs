@@ -5,8 +5,10 @@ use cid::Cid;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::UnpinOutcome;
+use pinfold_state::public::PublicChange;
 use pinfold_state::replacement::ReplacedClaim;
-use pinfold_state::tree::{ClaimEnd, NodePath, ROOT};
+use pinfold_state::tree::{ClaimEnd, Node, NodePath, StoredCid, ROOT};
+use pinfold_state::{mark_in, PinRequest};
 
 impl Files {
     /// Like [`Files::unpin`], but the content stays until `successor`, which is pinned, has its copies.
@@ -37,13 +39,49 @@ impl Files {
         self.end_added(old, None, ending, &mut UnpinOutcome::default()).await.map(drop)
     }
 
+    /// Marks a replaced pin as private, unless its CID has a plain pin or another public claim.
+    pub(crate) async fn unpublish_replaced(&self, old: Cid) -> Result<()> {
+        let is_public =
+            |request: &PinRequest| request.successor().is_none() && mark_in(&request.metadata) == Some(true);
+        let pin = self
+            .service
+            .local
+            .find(&old)?
+            .filter(|pin| pin.only_requested && !pin.requests.iter().any(is_public));
+        if pin.is_none()
+            || self.tree.any_added(&old, |path, added| {
+                Ok(path.area() == ROOT && mark_in(&added.metadata) == Some(true))
+            })?
+        {
+            return Ok(());
+        }
+        self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(old), false)).await
+    }
+
+    /// Call this before a replaced entry is deleted for good. Its claim ends if the user `has_named` the
+    /// entry. If Removed is merely emptied, the claim stays, but in private.
+    pub(crate) async fn withdraw_replaced(&self, entry: &Node, has_named: bool) -> Result<()> {
+        let Some(pin) = entry.cid().map(|cid| self.service.local.find(&cid)).transpose()?.flatten() else {
+            return Ok(());
+        };
+        for claim in Vec::from_iter(pin.replacements().filter(|claim| claim.entry == Some(entry.id))) {
+            let withdrawn = if has_named {
+                self.service.pins.end_request(claim.id).await
+            } else {
+                self.unpublish_replaced(pin.cid).await
+            };
+            withdrawn.or_else(|error| if error.kind() == Kind::NotFound { Ok(()) } else { Err(error) })?;
+        }
+        Ok(())
+    }
+
     /// Gives the added entries of `old` a claim that outlasts them. Returns whether that was possible.
-    async fn keep_added_for(&self, old: Cid, successor: Cid) -> Result<bool> {
+    pub(super) async fn keep_added_for(&self, old: Cid, successor: Cid) -> Result<bool> {
         let mut entries = self.added(old).await?;
         let is_open = |path: &NodePath| {
             path.node.terms.claim.added().is_some() && path.area() == ROOT && path.access().is_none()
         };
-        entries.retain(|(path, _)| is_open(path));
+        entries.retain(|(path, _)| self.service.pins.keeps_replaced() && is_open(path));
         let lasting = entries.iter().max_by_key(|(_, added)| added.expires.unwrap_or(i64::MAX));
         let Some((path, _)) = lasting else { return Ok(false) };
         self.service

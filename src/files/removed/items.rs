@@ -169,6 +169,7 @@ impl Files {
             let access = origin.access;
             if self.principal.manages(access.as_ref()) {
                 (count, last) = (count + 1, audited(&origin.path, access.as_ref()));
+                self.withdraw_replaced(&node, id.is_some()).await?;
                 self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
             } else if id.is_some() {
                 self.principal.check_admin("delete something for good that was not in your own folder")?;

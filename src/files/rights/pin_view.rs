@@ -132,6 +132,24 @@ impl PinView {
         self.0.is_listed_entry(pin)
     }
 
+    /// The replaced pins that an unpin of `cid` takes along.
+    #[boxed]
+    pub async fn freed_with(&self, cid: Cid) -> Result<Vec<String>> {
+        let may_be_newest =
+            |pin: Pin| !pin.is_only_replaced() && (pin.pin_update.is_some() || !pin.requests.is_empty());
+        if !self.find(&cid)?.is_some_and(may_be_newest) {
+            return Ok(Vec::new());
+        }
+        let mut freed = std::collections::BTreeSet::new();
+        for claim in self.reading().waiting_for(cid).await? {
+            let old = self
+                .find(&claim.id.cid)?
+                .filter(|old| old.is_only_replaced() && old.formerly_followed().is_none());
+            freed.extend(old.map(|old| old.cid.to_string()));
+        }
+        Ok(Vec::from_iter(freed))
+    }
+
     /// Whether lists leave a pin out, because it only waits for its successor.
     pub fn is_unlisted(&self, pin: &Pin) -> bool {
         self.0.service.local.is_unlisted(pin)

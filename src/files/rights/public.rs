@@ -141,11 +141,8 @@ impl Files {
         if public {
             return Ok(());
         }
-        // The owner cannot find these in a list to mark them.
-        for old in self.service.pins.waiting_for(cid).await?.into_iter().map(|claim| claim.id.cid) {
-            if self.service.local.find(&old)?.is_some_and(|pin| self.service.local.is_unlisted(&pin)) {
-                self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(old), false)).await?;
-            }
+        for claim in self.service.pins.waiting_for(cid).await? {
+            self.unpublish_replaced(claim.id.cid).await?;
         }
         let files = self.clone();
         let marked = runtime::unblock(move || {

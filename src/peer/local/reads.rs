@@ -109,7 +109,8 @@ impl LocalPeer {
         Ok(Some(pin))
     }
 
-    /// Whether a pin is left out of lists, because it only waits for its successor. The earlier version of a followed name stays listed.
+    /// Whether a pin is left out of lists, because it only waits for its successor. The earlier version of a
+    /// followed name stays listed.
     pub fn is_unlisted(&self, pin: &Pin) -> bool {
         pin.is_only_replaced()
             && pin.formerly_followed().is_none()

@@ -158,7 +158,8 @@ impl PinService {
         }
     }
 
-    /// Has the other holders try again when this peer gets a pin after failures. Their next attempt may be a day away.
+    /// Has the other holders try again when this peer gets a pin after failures. Their next attempt may be a
+    /// day away.
     pub(super) async fn spread_late_arrivals(self: Arc<Self>) {
         let (local, consensus) = (&self.local, &self.local.consensus);
         loop {

@@ -219,7 +219,8 @@ impl PinService {
         self.parts(pin).await.into_iter().map(|part| (part.peer.to_string(), part.blocks)).collect()
     }
 
-    /// The copies of a pin by its holders' records, which wakes no disk. A `lagging` holder may be reporting an earlier pin of the CID.
+    /// The copies of a pin by its holders' records, which wakes no disk. A `lagging` holder may be reporting
+    /// an earlier pin of the CID.
     pub(super) async fn recorded_copies(&self, pin: &Pin, lagging: &[PeerId]) -> CopyCounts {
         let reports = self.parts(pin).await.into_iter().map(|part| {
             match part.row.filter(|_| !lagging.contains(&part.peer)) {

@@ -146,7 +146,7 @@ impl PinService {
         let from = self
             .local
             .find(&source)?
-            .filter(|from| !self.local.is_unlisted(from))
+            .map(|from| if from.is_only_replaced() { from.without_replacements() } else { from })
             .ok_or_else(|| Error::not_found(NOT_PINNED))?;
         if from.kind != PinType::Data {
             return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));

@@ -1,6 +1,7 @@
 //! Replaces pins, and ends the [claims of replaced pins](pinfold_state::replacement) when they have served.
 //!
-//! Only the leader reviews these claims. Every step names the claim that it has seen, and fails if that is gone.
+//! Only the leader reviews these claims. Every step names the claim that it has seen, and fails if that is
+//! gone.
 
 use super::unfetched::PinPast;
 use super::PinService;
@@ -26,8 +27,8 @@ use std::time::Duration;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(20);
-/// A review is followed by a pause at least this many times as long.
-const REST_FACTOR: u32 = 10;
+/// A review is followed by a pause this many times as long: in any case, and unless a claim changes.
+const REST_FACTORS: [u32; 2] = [3, 100];
 const PAGE: usize = 256;
 /// Most versions that one review drops, or follows in one chain.
 const MAX_VERSIONS: usize = 1_000;
@@ -129,13 +130,23 @@ impl PinService {
         Ok(())
     }
 
-    /// The earlier version of a followed name is listed as a pin, so it stays one when the newest is unpinned.
-    async fn resume_following(&self, cid: &Cid) -> Result<()> {
-        let Some(pin) = self.local.find(cid)? else { return Ok(()) };
-        let Some(name) = pin.formerly_followed().cloned() else { return Ok(()) };
+    /// Ends a claim whose successor was unpinned. The earlier version of a followed name is listed as a pin,
+    /// so it becomes one again.
+    async fn abandon(&self, claim: &Replacement) -> Result<()> {
+        let pin =
+            self.local.find(&claim.id.cid)?.filter(|pin| pin.replacements().any(|known| known == *claim));
+        let Some(pin) = pin else { return Ok(()) };
+        let Some(name) = pin.formerly_followed().cloned() else { return self.release(claim.id).await };
         let mut pin = Pin { requests: Vec::new(), ..pin.without_replacements() };
         pin.metadata.insert(FOLLOW_KEY.to_owned(), name);
-        self.commit(pin).await.map(drop)
+        self.commit(pin).await?;
+        match self.release(claim.id).await {
+            // Its owner has just unpinned this version too.
+            Err(error) if error.kind() == Kind::NotFound => {
+                self.release(RequestId { id: 0, ..claim.id }).await
+            }
+            released => released,
+        }
     }
 
     async fn review_replacements(&self, lagging: &[PeerId]) -> Result<()> {
@@ -171,7 +182,8 @@ impl PinService {
         Ok(())
     }
 
-    /// Ends a claim, or moves it past a successor that was replaced before it arrived. Returns a version that is of no more use.
+    /// Ends a claim, or moves it past a successor that was replaced before it arrived. Returns a version that
+    /// is of no more use.
     async fn review_claim(&self, claim: &Replacement, lagging: &[PeerId]) -> Result<Option<Pin>> {
         if self.has_expired(claim).await? {
             if self
@@ -184,8 +196,7 @@ impl PinService {
             return self.release(claim.id).await.map(|()| None);
         }
         let ChainEnd::Wanted(next) = self.follow_chain(claim.successor)? else {
-            self.resume_following(&claim.id.cid).await?;
-            return self.release(claim.id).await.map(|()| None);
+            return self.abandon(claim).await.map(|()| None);
         };
         let Some((old, new)) = self.local.find(&claim.id.cid)?.zip(self.local.find(&claim.successor)?) else {
             return Ok(None);
@@ -259,7 +270,8 @@ impl PinService {
             open.extend(successors.map(|next| (next, by.or(Some(next)))));
         }
         if let Some(way) = ways.first() {
-            // Several requests shared this version and have moved on to different ones. Any may be the one to wait for.
+            // Several requests shared this version and have moved on to different ones. Any may be the one to
+            // wait for.
             return Ok(ChainEnd::Wanted(way.filter(|_| ways.iter().all(|other| other == way))));
         }
         // A chain that has changed meanwhile may only seem broken.
@@ -279,7 +291,8 @@ pub(super) struct ReplacementReview {
     service: Arc<PinService>,
     /// Starts over with each change.
     backoff: Backoff,
-    rest: Duration,
+    /// How long the last review took.
+    took: Duration,
 }
 
 impl ReplacementReview {
@@ -287,7 +300,7 @@ impl ReplacementReview {
         ReplacementReview {
             service: service.clone(),
             backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
-            rest: Duration::ZERO,
+            took: Duration::ZERO,
         }
     }
 }
@@ -299,8 +312,13 @@ impl Worker for ReplacementReview {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        runtime::sleep(std::mem::take(&mut self.rest).max(FIRST_PAUSE)).await;
-        let changed = runtime::timeout(self.backoff.pause(), "", async {
+        let [rest, idle] = REST_FACTORS.map(|factor| self.took * factor);
+        let pause = Some(self.backoff.pause())
+            .filter(|pause| *pause < LONGEST_PAUSE)
+            .unwrap_or(idle.max(LONGEST_PAUSE));
+        self.took = Duration::ZERO;
+        runtime::sleep(rest.max(FIRST_PAUSE)).await;
+        let changed = runtime::timeout(pause, "", async {
             self.service.claim_ended.wait().await;
             Ok(())
         });
@@ -322,7 +340,7 @@ impl Worker for ReplacementReview {
         let lagging = self.service.lagging().await;
         let began = std::time::Instant::now();
         let reviewed = self.service.review_replacements(&lagging).await;
-        self.rest = began.elapsed() * REST_FACTOR;
+        self.took = began.elapsed();
         reviewed
     }
 }

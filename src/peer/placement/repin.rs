@@ -270,6 +270,7 @@ pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     collection::answers(calls);
     released::answers(calls);
     drain::answers(calls);
+    lost::answers(calls);
     pass::answers(calls);
     preference::answers(calls);
     rebalance::answers(calls);

@@ -311,6 +311,13 @@ impl Ctl<'_> {
         let (pin, value) = self.client.ask::<PinJson>(method, path)?;
         let unpinned = UnpinOutcome::deserialize(&value["unpinned"]).unwrap_or_default();
         std::io::stderr().write_all(super::removed::unpinned(&unpinned).as_bytes())?;
+        for old in value["frees"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            writeln!(
+                std::io::stderr(),
+                "its old version {} goes too, unless you pin it before the next garbage collection",
+                pinfold_base::log::plain(old)
+            )?;
+        }
         // If another claim still keeps the content, the boards have nothing to release.
         let target = if unpinned.still_kept { TrackerStatus::Pinned } else { target };
         let mut shown = None;

@@ -1,5 +1,6 @@
 //! Random versions of one site, of which some arrive late and some never, between kills and collections.
-//! The last complete version is always there, and versions do not pile up. A chain that returns to a dead CID may keep earlier versions until its newest arrives.
+//! The last complete version is always there, and versions do not pile up. A chain that returns to a dead CID
+//! may keep earlier versions until its newest arrives.
 //!
 //! `PINFOLD_SEQUENCES=N` tries N sequences.
 

@@ -182,3 +182,38 @@ fn a_followed_name_goes_back_when_its_dead_version_is_unpinned() {
         board.json("GET", &format!("/allocations/{old}"))["metadata"].take()
     });
 }
+
+#[test]
+fn a_wrong_update_can_be_corrected_and_an_unpin_names_what_goes_with_it() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    let old = pin_first_version(board, &[]);
+    [2, 3].into_iter().for_each(|n| update(board, &old, n));
+    let is_named = [2, 3].map(|n| {
+        crate::support::checks::stderr(&board.ctl(&["pin", "rm", "--no-status", &cid_of(n)])).contains(&old)
+    });
+    assert_eq!(is_named, [false, true]);
+}
+
+#[test]
+fn a_replaced_upload_is_not_public_below_a_folder_or_after_its_deletion() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    board.does(&["mkdir", "folder"]);
+    let cids = [("oops", "/"), ("site", "/"), ("inner", "folder")].map(|(name, folder)| {
+        let cid = board.add_bytes(name, name, &["--public", "--wait", "--into", folder]);
+        request(board, &cid, 2);
+        cid
+    });
+    let marks = || {
+        Value::from_iter(
+            cids.iter()
+                .map(|cid| board.json("GET", &format!("/pins/{cid}"))["metadata"]["pinfold.public"].take()),
+        )
+    };
+    assert_eq!(marks(), json!(["true", "true", "false"]));
+    board.does(&["removed", "--forget", "oops"]);
+    board.does(&["removed", "--empty"]);
+    assert_eq!(marks(), json!([null, "false", "false"]));
+    assert!(survives_a_collection(board, &cids[1]));
+}

@@ -6,7 +6,7 @@
 use super::Batches;
 use crate::Files;
 use cid::Cid;
-use futures::{stream, Stream, StreamExt as _};
+use futures::{stream, FutureExt as _, Stream, StreamExt as _};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot};
@@ -15,6 +15,7 @@ use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_peer::pins::options::PinOptions;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::future::Future;
 use std::time::Duration;
 
 /// Paths that are resolved concurrently.
@@ -86,6 +87,16 @@ fn with_target(entry: ListEntry, found: Result<Cid>) -> ListEntry {
         }
         (entry, Ok(_)) => entry,
     }
+}
+
+/// Keeps the order of the lines, without letting a slow one hold up the lookups behind it.
+async fn resolve_all<F: Future<Output = ListEntry>>(
+    batch: Vec<ListEntry>,
+    resolve: impl Fn(ListEntry) -> F,
+) -> Vec<ListEntry> {
+    let lookups =
+        stream::iter(batch).enumerate().map(|(place, entry)| resolve(entry).map(move |entry| (place, entry)));
+    lookups.buffer_unordered(LOOKUPS).collect::<BTreeMap<_, _>>().await.into_values().collect()
 }
 
 fn has_timed_out(found: &Result<Cid>) -> bool {
@@ -173,20 +184,18 @@ impl PathResolver {
     /// The lines that take long keep their paths.
     #[boxed]
     async fn resolve_prompt(&self, batch: Vec<ListEntry>) -> Vec<ListEntry> {
-        let resolve = |(place, entry): (usize, ListEntry)| async move {
+        let resolve = |entry: ListEntry| async move {
             let Some(path) = path_in(&entry).filter(|path| self.state(&path.root).is_none()) else {
-                return (place, entry);
+                return entry;
             };
             let found = self.look_up_briefly(path).await;
             if has_timed_out(&found) {
                 self.note(&path.root, RootState::Slow);
-                return (place, entry);
+                return entry;
             }
-            (place, with_target(entry, found))
+            with_target(entry, found)
         };
-        let done: BTreeMap<usize, ListEntry> =
-            stream::iter(batch).enumerate().map(resolve).buffer_unordered(LOOKUPS).collect().await;
-        done.into_values().collect()
+        resolve_all(batch, resolve).await
     }
 
     /// Finds out which slow roots are dead, by one wait for each.
@@ -241,6 +250,6 @@ impl PathResolver {
             }
             with_target(entry, found)
         };
-        stream::iter(batch).map(resolve).buffered(LOOKUPS).collect().await
+        resolve_all(batch, resolve).await
     }
 }

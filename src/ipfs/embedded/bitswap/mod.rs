@@ -137,7 +137,8 @@ impl Bitswap {
         self.fetch_in(COMMON, cid).await
     }
 
-    /// Like [`Bitswap::fetch`], but fails once every connected peer has said that it lacks the block, or after `limit`.
+    /// Like [`Bitswap::fetch`], but fails once every connected peer has said that it lacks the block, or
+    /// after `limit`.
     #[boxed]
     pub async fn fetch_if_offered(&self, cid: Cid, limit: Duration) -> Result<Bytes> {
         let refused = async {

@@ -3,6 +3,7 @@
 use super::pass::{MovablePin, PAGE};
 use super::verifier::{VerifyRequest, LACKS};
 use crate::placement::PlacementService;
+use crate::rpc::Handlers;
 use cid::Cid;
 use futures::TryStreamExt as _;
 use libp2p::PeerId;
@@ -12,6 +13,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::spill::FingerprintSet;
 use pinfold_base::text::counted;
+use pinfold_net::rpc::Method;
 use pinfold_state::tree::{Viewer, ROOT};
 use serde::{Deserialize, Serialize};
 use std::future::Future;
@@ -24,6 +26,15 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 /// Most pins that are named.
 const MAX_NAMED: usize = 10;
+
+/// Since 0.24.
+const NOTE_LOST: Method<Vec<Vec<u8>>, ()> = Method::of_holders("cluster.note_lost", LISTING_TIMEOUT);
+
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
+    calls.one(&NOTE_LOST, |service, _, keys| {
+        Box::pin(async move { service.local.tracker().note_lost(&keys).await })
+    });
+}
 
 #[derive(Default)]
 struct LostContent {
@@ -149,7 +160,10 @@ impl PlacementService {
                     lost.names.push(self.name_for(pin.cid, viewer.clone()).await?);
                 }
             }
-            self.local.tracker().note_lost(&keys).await?;
+            // Every board takes note, since any of them may be the next to leave.
+            let boards =
+                self.local.holder_ids().into_iter().filter(|board| !keys.is_empty() && in_reach(board));
+            futures::future::join_all(boards.map(|board| self.local.rpc.ask(board, &NOTE_LOST, &keys))).await;
         }
         Ok(())
     }
