@@ -158,6 +158,13 @@ fn a_pin_whose_only_holder_returns_with_an_empty_store_is_lost_and_not_dead() {
     fs::remove_dir_all(cluster.peers[2].folder.join("ipfs")).unwrap();
     cluster.peers[2].start(&["daemon"]);
     crate::support::files::becomes(true, || cluster.peers[2].folder.join("raft/lost-copies").exists());
+    // After a restart, `remote` means that the pin's record is gone, and only that list is left.
+    cluster.peers[2].stop();
+    cluster.peers[2].start(&["daemon"]);
+    crate::support::files::becomes("remote", || {
+        cluster.peers[2].json("GET", &format!("/pins/{cid}?local=true"))["peer_map"][&holder]["status"].take()
+    });
+    cluster.wait_formed();
     cluster.peers[0].does(&["pin", "add", "--no-status", "-r", "3", cid]);
     cluster.peers[0].wait_status(cid, "pin_error", 3);
     cluster.peers[0].refuses(&["backup", "--content", &folder], "not in the backup");

@@ -123,15 +123,15 @@ fn a_dormant_pin_is_retried_without_a_write_and_fetched_from_a_new_neighbour() {
 }
 
 #[test]
-fn a_dormant_pin_that_one_board_gets_is_copied_by_the_others() {
-    let mut cluster = impatient(2);
-    let Some(clock) = Clock::new(&cluster.path("")) else { return };
+fn a_failed_pin_that_one_board_gets_is_copied_by_the_others_at_once() {
+    let cluster = impatient(2);
     cluster.peers[0].does(&["pin", "add", "--no-status", "-r", "2", &cid_of(1)]);
-    skip_a_week(&mut cluster, &clock, 1);
-    let has_probed = |worker: &Value| worker["name"] == "pin-probe" && worker["rounds"] != 0;
-    becomes(true, || {
-        cluster.peers[1].report(&["health", "workers"]).1.as_array().unwrap().iter().any(has_probed)
-    });
+    // Until the next retry is minutes away.
+    for _ in 0..4 {
+        cluster.peers[0].wait_status(&cid_of(1), "pin_error", 2);
+        cluster.peers[0].does(&["recover", &cid_of(1)]);
+    }
+    cluster.peers[0].wait_status(&cid_of(1), "pin_error", 2);
     provide(&cluster.peers[0], 1);
     cluster.peers[0].does(&["recover", "--local", &cid_of(1)]);
     cluster.peers[0].wait_status(&cid_of(1), "pinned", 2);
