@@ -89,8 +89,9 @@ class Board:
         time.sleep(seconds / 4)
         before = self.usage()
         time.sleep(seconds)
-        cpu, read, written = (now - then for now, then in zip(self.usage(), before))
-        print(f"| {what} | {cpu / seconds:.2%} of a core, {memory(self.pid)[1]:.0f} MB, {read} bytes read, {written} written |", flush=True)
+        cpu, read, written = (now - then for now, then in zip(self.usage(), before, strict=True))
+        load = f"{cpu / seconds:.2%} of a core, {memory(self.pid)[1]:.0f} MB"
+        print(f"| {what} | {load}, {read} bytes read, {written} written |", flush=True)
 
 
 def until_held(what: str, start: Callable[[], object], held: Callable[[], int], live: int, limit: int) -> float:
@@ -122,7 +123,8 @@ def on_board(net: Internet, what: str, numbers: list[int], live: int, limit: int
 def on_reference(net: Internet, numbers: list[int], live: int, limit: int) -> float:
     kubo = net.start_kubo(KUBO, "kubo")
     for provider in PROVIDERS:
-        address = next(one for one in json.loads(net.call(provider, "id"))["Addresses"] if one.startswith("/ip4/") and "/tcp/" in one)
+        addresses = json.loads(net.call(provider, "id"))["Addresses"]
+        address = next(one for one in addresses if one.startswith("/ip4/") and "/tcp/" in one)
         wait_for("a provider", partial(net.call, KUBO, f"swarm/connect?arg={address}"))
     script = ["env", f"BIN={os.path.dirname(net.kubo)}", "MOCK=0", "IPFS=5001", "BATCH=500", "AGE=1s", f"{PEERS}/refcluster.sh"]
     urls = "".join(f"url = http://127.0.0.1:19090/pins/{cid(number)}\n" for number in numbers).encode()
@@ -174,7 +176,8 @@ def main() -> None:
             alone = on_board(net, "pinfold, without the dead pins", live, len(live), args.limit)
             ours = on_board(net, "pinfold, with the dead pins", mixed, len(live), args.limit)
             theirs = on_reference(net, mixed, len(live), args.limit)
-            print(f"| time with the dead pins | {ours / alone:.2f}x that without them, at most {ours / theirs:.2f}x ipfs-cluster's |", flush=True)
+            ratios = f"{ours / alone:.2f}x that without them, at most {ours / theirs:.2f}x ipfs-cluster's"
+            print(f"| time with the dead pins | {ratios} |", flush=True)
         if args.idle:
             dormant(net, mixed[::5], args.idle)
 
