@@ -375,8 +375,16 @@ impl Node {
 
     pub(super) async fn store_and_notify(&self, lease: LeaseId, blocks: Vec<(Cid, Bytes)>) -> Result<()> {
         let cids: Vec<Cid> = blocks.iter().map(|(cid, _)| *cid).collect();
-        self.store(lease, blocks, Durability::Written).await?;
-        self.exchange.notify(&cids);
+        match self.store(lease, blocks.clone(), Durability::Written).await {
+            // Keep what fits, or the size of the last batch would decide whether the store looks full.
+            Err(error) if error.kind() == Kind::Full => {
+                for (cid, block) in blocks {
+                    self.store.put_under(lease, vec![(cid, block)], Durability::Written).await?;
+                    self.exchange.notify(&[cid]);
+                }
+            }
+            stored => stored.map(|()| self.exchange.notify(&cids))?,
+        }
         Ok(())
     }
 
