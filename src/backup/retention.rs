@@ -49,6 +49,10 @@ impl KeptBackup {
     fn completeness(&self) -> Rank {
         Some((Reverse(self.lacking?), self.number))
     }
+
+    fn rank_even_without_content(&self) -> (Reverse<u64>, u64) {
+        (Reverse(self.lacking.unwrap_or(u64::MAX)), self.number)
+    }
 }
 
 /// The newest of the intact backups that lack the least content.
@@ -68,8 +72,8 @@ fn last_good(backups: &[KeptBackup]) -> Vec<u64> {
     let measures: [fn(&KeptBackup) -> Rank; 4] = [
         |backup| backup.lacking.map(|_| (Reverse(0), backup.number)),
         KeptBackup::completeness,
-        |backup| backup.completeness().filter(|_| backup.has_everybody),
-        |backup| backup.completeness().filter(|_| backup.has_secrets),
+        |backup| backup.has_everybody.then(|| backup.rank_even_without_content()),
+        |backup| backup.has_secrets.then(|| backup.rank_even_without_content()),
     ];
     let mut good = Vec::new();
     for owner in [BackupOwner::Own].into_iter().chain((!has_own).then_some(BackupOwner::TakenOver)) {
@@ -157,6 +161,7 @@ mod tests {
             ("ppww", Keep::Exactly(1), &[1, 3]),
             ("ccff", Keep::Exactly(1), &[1, 3]),
             ("ccss", Keep::Exactly(1), &[1, 3]),
+            ("llss", Keep::Exactly(1), &[1, 3]),
             ("ccdpp", Keep::Exactly(1), &[1, 4]),
             ("ddll", Keep::Exactly(1), &[3]),
             ("cdc", Keep::Exactly(1), &[1, 2]),

@@ -18,6 +18,7 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::planted::{self, Bug};
+use pinfold_base::types::PinMode;
 use pinfold_base::types::PUBLIC_KEY;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -111,6 +112,8 @@ pub(super) struct Claims {
     /// Whether the claim that gave the record its name has ended.
     pub(super) needs_label: bool,
     has_lost_pin: bool,
+    /// Whether the record becomes direct when its replaced claims have ended.
+    is_direct_later: bool,
     /// Whether the CID is in the index of [replaced pins](super::replacement), or has to enter it.
     pub(super) is_indexed: bool,
 }
@@ -136,6 +139,7 @@ impl Claims {
         // A replaced claim gives the record its label only while there is no other.
         Ok(Claims {
             shares: ClaimShares::of(txn, &record)?,
+            is_direct_later: is_indexed && record.is_direct_later() && txn.speaks(version::HIDDEN_CLAIMS)?,
             record,
             needs_label: is_indexed,
             has_lost_pin: false,
@@ -207,6 +211,9 @@ impl Claims {
         }
         self.shares.requests.take_if(|_| self.record.requests.is_empty());
         self.record.only_requested = self.shares.pin.is_none();
+        if self.is_direct_later && self.shares.requests.or(self.shares.files).is_none() {
+            self.record.mode = PinMode::Direct;
+        }
         let Some(copies) = self.shares.all().map(|share| share.copies).reduce(ReplicationFactors::highest)
         else {
             txn.put(Table::Pins, cid.to_bytes(), None)?;

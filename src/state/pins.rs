@@ -149,6 +149,16 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(ApplyError::Answer)?;
     if let Some(mut claims) = Claims::load(txn, &pin.cid)? {
+        if claims.is_indexed
+            && claims.record.mode == PinMode::Recursive
+            && txn.speaks(version::HIDDEN_CLAIMS)?
+        {
+            let is_direct = pin.mode == PinMode::Direct && !claims.record.is_recursive_for_good();
+            claims.record.set_direct_later(is_direct);
+            if is_direct {
+                pin.mode = PinMode::Recursive;
+            }
+        }
         if pin.mode == PinMode::Direct && claims.record.mode == PinMode::Recursive {
             return Err(ApplyError::Answer(Error::conflict(
                 "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",

@@ -13,13 +13,17 @@ use super::{codec, names, version, Event, Outcome, Pin, PinRequest, RequestId};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY, REPLACED_BY_KEY};
+use pinfold_base::types::{PinMode, FOLLOW_KEY, PUBLIC_KEY, REPLACED_BY_KEY};
 use serde::{Deserialize, Serialize};
 
 /// The metadata key of the claim's expiry, in seconds since 1970.
 const EXPIRES_KEY: &str = "pinfold.replaced-until";
 /// The metadata key of the id of the added entry that the claim comes from.
 const ENTRY_KEY: &str = "pinfold.replaced-entry";
+/// Set if the claim comes from a restricted folder. It then shows its content to nobody.
+const HIDDEN_KEY: &str = "pinfold.replaced-hidden";
+/// Set if the plain pin is a direct one, which the record shows only once the claim has ended.
+const DIRECT_KEY: &str = "pinfold.replaced-beside-direct";
 /// Larger metadata is not passed on to the claim, which needs room for its own keys.
 const MAX_INHERITED: usize = MAX_REQUEST_METADATA - 1_024;
 const PREFIX: &[u8] = b"replaced/";
@@ -62,6 +66,10 @@ pub struct Replacement {
 }
 
 impl PinRequest {
+    fn has_flag(&self, key: &str) -> bool {
+        self.metadata.contains_key(key) && self.successor().is_some()
+    }
+
     fn entry(&self) -> Option<EntryId> {
         self.successor().and(self.metadata.get(ENTRY_KEY))?.parse().ok()
     }
@@ -90,6 +98,28 @@ impl Pin {
         })
     }
 
+    /// Whether it has a claim that every reader of the pin list may know of.
+    pub fn has_open_claim(&self) -> bool {
+        !self.only_requested || self.requests.iter().any(|request| !request.has_flag(HIDDEN_KEY))
+    }
+
+    /// Whether its plain pin is a direct one, although the record is recursive for a replaced claim.
+    pub(super) fn is_direct_later(&self) -> bool {
+        !self.only_requested && self.requests.iter().any(|request| request.has_flag(DIRECT_KEY))
+    }
+
+    /// Whether it is recursive for more than replaced claims, and so refuses a direct pin.
+    pub fn is_recursive_for_good(&self) -> bool {
+        self.mode == PinMode::Recursive && !self.is_only_replaced() && !self.is_direct_later()
+    }
+
+    pub(super) fn set_direct_later(&mut self, is_direct: bool) {
+        for claim in self.requests.iter_mut().filter(|request| request.successor().is_some()) {
+            claim.metadata.remove(DIRECT_KEY);
+            claim.metadata.extend(is_direct.then(|| (DIRECT_KEY.to_owned(), true.to_string())));
+        }
+    }
+
     /// Whether it was replaced, and has no other plain pin or request.
     pub fn is_only_replaced(&self) -> bool {
         self.only_requested && !self.requests.is_empty() && self.replacements().count() == self.requests.len()
@@ -97,13 +127,16 @@ impl Pin {
 
     /// Removes the metadata that a replacement has added, before a new pin is made from this record.
     pub fn drop_replacement_keys(&mut self) {
-        self.metadata.retain(|key, _| ![REPLACED_BY_KEY, EXPIRES_KEY, ENTRY_KEY].contains(&key.as_str()));
+        self.metadata.retain(|key, _| {
+            ![REPLACED_BY_KEY, EXPIRES_KEY, ENTRY_KEY, HIDDEN_KEY, DIRECT_KEY].contains(&key.as_str())
+        });
     }
 
     /// Turns a replaced pin back into a plain one. Lists are imported line by line, and the claim would end
     /// if its successor came later.
     #[must_use]
     pub fn without_replacements(mut self) -> Pin {
+        self.requests.retain(|request| !request.has_flag(HIDDEN_KEY));
         if let Some(claim) =
             self.requests.iter().find(|request| self.only_requested && request.successor().is_some())
         {
@@ -198,21 +231,29 @@ impl FormerClaim {
         })
     }
 
-    /// An entry in Removed or in a restricted folder is refused, because a request would show its content to
-    /// others.
+    /// An entry in Removed is refused. So is a restricted one, as long as some boards would show its claim.
     fn of_entry(txn: &Transaction, claims: &Claims, id: EntryId) -> Result<Option<FormerClaim>> {
         let path = txn.path_to(id)?.filter(|path| path.node.own_pin() == Some(claims.record.cid));
         let Some((path, files)) = path.zip(claims.shares.files) else { return Ok(None) };
-        let is_open = path.area() == ROOT && path.access().is_none();
-        Ok(path.node.terms.claim.added().filter(|_| is_open).map(|added| FormerClaim {
+        let is_hidden = path.access().is_some();
+        let is_allowed = path.area() == ROOT && (!is_hidden || txn.speaks(version::HIDDEN_CLAIMS)?);
+        Ok(path.node.terms.claim.added().filter(|_| is_allowed).map(|added| FormerClaim {
             label: PinRequest {
-                name: added.name.clone(),
-                metadata: added.metadata.clone(),
+                name: if is_hidden { String::new() } else { added.name.clone() },
+                metadata: if is_hidden {
+                    [(HIDDEN_KEY.to_owned(), true.to_string())].into()
+                } else {
+                    added.metadata.clone()
+                },
                 ..PinRequest::own(&claims.record)
             },
             // Nothing would end the mark if the folder were restricted later.
             share: ClaimShare {
-                public: if path.node.folder == ROOT { mark_in(&added.metadata) } else { Some(false) },
+                public: if path.node.folder == ROOT && !is_hidden {
+                    mark_in(&added.metadata)
+                } else {
+                    Some(false)
+                },
                 ..files
             },
             entry: Some(id),

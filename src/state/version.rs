@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 19;
+pub const SPOKEN: u16 = 20;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -82,10 +82,12 @@ pub const REMOVED_BY: u16 = 17;
 pub const BACKUP_FINDINGS: u16 = 18;
 /// From this version on a replaced pin stays until its successor has its copies.
 pub const REPLACEMENTS: u16 = 19;
+/// From this version on a claim can keep content without showing it, and a replaced pin allows a direct one.
+pub const HIDDEN_CLAIMS: u16 = 20;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 19] = [
+const RELEASES: [((u64, u64), u16); 20] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -105,6 +107,7 @@ const RELEASES: [((u64, u64), u16); 19] = [
     ((0, 22), FORMATION),
     ((0, 23), BACKUP_FINDINGS),
     ((0, 24), REPLACEMENTS),
+    ((0, 25), HIDDEN_CLAIMS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -248,8 +251,9 @@ mod tests {
             ("0.22.0", 17),
             ("0.23.0", 18),
             ("0.24.0", 19),
-            ("0.99.0+git", 19),
-            ("7.0.0", 19),
+            ("0.25.0", 20),
+            ("0.99.0+git", 20),
+            ("7.0.0", 20),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

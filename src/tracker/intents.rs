@@ -89,11 +89,14 @@ impl Inner {
     /// Waits until the log that this peer started with is applied or overwritten. Until then a record may be
     /// ahead of its pin.
     pub(super) async fn wait_for_replay(&self) {
-        while self.store.applied().index < self.log_end.index
-            && self.store.applied().term <= self.log_end.term
-        {
+        while self.is_replaying() {
             runtime::sleep(REPLAY_POLL).await;
         }
+    }
+
+    pub(super) fn is_replaying(&self) -> bool {
+        let applied = self.store.applied();
+        applied.index < self.log_end.index && applied.term <= self.log_end.term
     }
 
     fn write_intents(&self) -> Result<()> {

@@ -5,24 +5,34 @@
 //! had the content, and a backup would take it for a pin that was never fetched. So the record stays until
 //! the pin is listed durably.
 
+use super::runner::report;
 use crate::fingerprints::{Fingerprint, FingerprintFile, SortedFingerprints};
 use crate::rows::TableReader;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::runtime::Notify;
 use pinfold_state::store::{StateStore, Table};
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// A shorter file is not worth pruning.
 const MIN_PRUNED: u64 = 512;
+/// Further pins that are unpinned between two rewrites of the file stay listed until it is pruned.
+const MAX_UNPINNED: usize = 16_384;
+/// A rewrite is followed by a pause this many times as long.
+const REST_FACTOR: u32 = 20;
 
 pub(super) struct LostCopies {
     file: Mutex<Option<FingerprintFile>>,
     /// These share one flush, because a replaced disk adds all of its pins at once.
     unsaved: Mutex<HashSet<Fingerprint>>,
+    /// These no longer count, although the file may still have them.
+    unpinned: Mutex<HashSet<Fingerprint>>,
+    has_unpinned: Notify,
     store: Arc<dyn StateStore>,
     /// Whether the file is known to list nothing.
     is_empty: AtomicBool,
@@ -33,12 +43,15 @@ impl LostCopies {
         Arc::new(LostCopies {
             file: Mutex::new(file.map(FingerprintFile)),
             unsaved: Mutex::default(),
+            unpinned: Mutex::default(),
+            has_unpinned: Notify::default(),
             store,
             is_empty: false.into(),
         })
     }
 
     pub(super) fn add(&self, key: &[u8]) {
+        self.unpinned.lock().remove(&Fingerprint::of(key));
         self.unsaved.lock().insert(Fingerprint::of(key));
     }
 
@@ -74,34 +87,53 @@ impl LostCopies {
     }
 
     /// Lets CIDs that were unpinned start afresh.
-    pub(super) async fn forget(self: &Arc<Self>, unpinned: &[Vec<u8>]) -> Result<()> {
-        if unpinned.is_empty() || self.is_empty.load(Relaxed) {
-            return Ok(());
+    pub(super) fn forget(&self, keys: impl Iterator<Item = Vec<u8>>) {
+        if self.is_empty.load(Relaxed) {
+            return;
         }
-        let (list, gone) =
-            (self.clone(), unpinned.iter().map(|key| Fingerprint::of(key)).collect::<HashSet<_>>());
-        runtime::unblock(move || {
-            let Some(file) = &*list.file.lock() else { return Ok(()) };
-            let (forgotten, kept): (Vec<_>, Vec<_>) =
-                file.read()?.into_iter().partition(|key| gone.contains(key));
-            list.is_empty.store(kept.is_empty(), Relaxed);
-            if forgotten.is_empty() {
-                Ok(())
-            } else {
-                file.replace(&kept)
-            }
-        })
-        .await
+        let mut unpinned = self.unpinned.lock();
+        let room = MAX_UNPINNED.saturating_sub(unpinned.len());
+        unpinned.extend(keys.take(room).map(|key| Fingerprint::of(&key)));
+        if !unpinned.is_empty() {
+            self.has_unpinned.notify();
+        }
+    }
+
+    /// Takes the unpinned CIDs out of the file, in the background.
+    pub(super) async fn follow_unpins(self: Arc<Self>) {
+        loop {
+            self.has_unpinned.wait().await;
+            let (list, began) = (self.clone(), Instant::now());
+            report(runtime::unblock(move || list.save_unpins()).await);
+            runtime::sleep(began.elapsed() * REST_FACTOR).await;
+        }
+    }
+
+    fn save_unpins(&self) -> Result<()> {
+        let (file, gone) = (self.file.lock(), std::mem::take(&mut *self.unpinned.lock()));
+        let Some(file) = &*file else { return Ok(()) };
+        let (forgotten, kept): (Vec<_>, Vec<_>) =
+            file.read()?.into_iter().partition(|key| gone.contains(key));
+        if !forgotten.is_empty() {
+            file.replace(&kept)?;
+        }
+        self.is_empty.store(kept.is_empty(), Relaxed);
+        Ok(())
     }
 
     /// Whether each of these pins is listed. Blocking.
     pub(super) fn among(&self, keys: &[Vec<u8>]) -> Result<Vec<bool>> {
         let asked = Vec::from_iter(keys.iter().map(|key| Fingerprint::of(key)));
         let mut unlisted: HashSet<Fingerprint> = asked.iter().copied().collect();
-        if let Some(file) = &*self.file.lock() {
+        let file = self.file.lock();
+        if let Some(file) = &*file {
             file.for_each(|key| _ = unlisted.remove(&key))?;
         }
-        Ok(asked.iter().map(|key| !unlisted.contains(key)).collect())
+        let (unpinned, unsaved) = (self.unpinned.lock(), self.unsaved.lock());
+        Ok(asked
+            .iter()
+            .map(|key| unsaved.contains(key) || !unlisted.contains(key) && !unpinned.contains(key))
+            .collect())
     }
 }
 
@@ -120,13 +152,17 @@ mod tests {
         let list = LostCopies::new(Some(folder.join("lost")), store);
         keys[1..].iter().for_each(|key| list.add(key));
         assert!(smol::block_on(list.flush(&keys[1])).is_err());
+        assert_eq!(list.among(&keys[..2]).unwrap(), [false, true]);
         std::fs::create_dir(folder).unwrap();
         smol::block_on(list.flush(&keys[1])).unwrap();
         assert_eq!(list.among(&keys[..3]).unwrap(), [false, true, true]);
         list.add(&keys[0]);
         smol::block_on(list.flush(&keys[0])).unwrap();
         assert_eq!(list.among(&keys[..3]).unwrap(), [true, true, false]);
-        smol::block_on(list.forget(&keys[..1])).unwrap();
+        list.forget(keys[..2].iter().cloned());
+        list.add(&keys[1]);
+        smol::block_on(list.flush(&keys[1])).unwrap();
+        list.save_unpins().unwrap();
         assert_eq!(list.among(&keys[..2]).unwrap(), [false, true]);
     }
 }

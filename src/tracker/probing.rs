@@ -1,7 +1,9 @@
 //! Finds the pins that need no search, so that they do not wait behind dead ones.
 //!
-//! A [probe](pinfold_ipfs::Ipfs::probe) takes one round trip and no worker. Its only effect is to move a pin
-//! up the queue. A single new pin is probed when it finds the workers busy. All waiting pins are probed when
+//! A [probe](pinfold_ipfs::Ipfs::probe) takes one round trip and no worker. It may store one block, and
+//! moves the pin up the queue.
+//!
+//! A single new pin is probed when it finds the workers busy. All waiting pins are probed when
 //! others stall, and all failed ones when there is a new neighbour.
 
 use super::history::FetchObstacle;
@@ -37,7 +39,7 @@ pub(super) struct ProbeRequests {
     /// Since the last pass began, pins have been added, or a search may have connected a provider.
     has_news: AtomicBool,
     has_new_source: AtomicBool,
-    /// Spares a board without failed pins the pass for each neighbour.
+    /// Spares a board on which no pin has failed the pass for each neighbour.
     has_failures: AtomicBool,
     stalled: Notify,
     neighbour: Notify,

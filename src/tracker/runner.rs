@@ -157,6 +157,7 @@ impl Tracker {
         inner.tasks.lock().extend([follow, dispatch, keep, sync, flush, listen, pins, unpins]);
         inner.tasks.lock().extend([
             runtime::spawn(probing::probe_recent(inner.clone())),
+            runtime::spawn(inner.lost_copies.clone().follow_unpins()),
             workers.start(ProbePass { inner: inner.clone(), has_found: false }),
             workers.start(RetryRound(inner.clone())),
         ]);
@@ -640,6 +641,8 @@ impl Inner {
 }
 
 async fn follow(inner: Arc<Inner>, events: async_channel::Receiver<Event>) {
+    // An unpin that is replayed may be older than the loss of the pin that followed it.
+    let mut is_replaying = inner.is_replaying() || !events.is_empty();
     while let Ok(first) = events.recv().await {
         let mut batch = vec![first];
         while batch.len() < EVENT_BATCH {
@@ -660,8 +663,10 @@ async fn follow(inner: Arc<Inner>, events: async_channel::Receiver<Event>) {
         };
         inner.wake();
         let unpinned = batch.iter().filter(|event| matches!(event, Event::Unpinned(_) | Event::Expired(_)));
-        let unpinned = Vec::from_iter(unpinned.filter_map(Event::pin).map(|pin| cid::key(&pin.cid)));
-        report(inner.lost_copies.forget(&unpinned).await);
+        if !is_replaying {
+            inner.lost_copies.forget(unpinned.filter_map(Event::pin).map(|pin| cid::key(&pin.cid)));
+        }
+        is_replaying = is_replaying && (inner.is_replaying() || !events.is_empty());
         if scan {
             scan::adopt(&inner).await;
             report(scan::catch_up(&inner).await);

@@ -32,6 +32,7 @@ export function showCrumbs() {
 }
 
 export function showToolbar() {
+  renewFolderMenu();
   const { folder, entries, search, order } = listing;
   const totals = !folder ? [] : search ? [`${items(folder.count)} found`]
     : [items(folder.count), folder.size && bytes(folder.size), folder.free !== undefined && `${bytes(folder.free)} free`];
@@ -59,6 +60,17 @@ export function folderChoices() {
     ...(matchMedia("(pointer: coarse)").matches ? [] : [{ text: "Keyboard shortcuts", run: showKeys }])];
 }
 
+const folderMenu = menu("What to do with this folder", folderChoices);
+
+/** Opens the folder's menu again if it was opened before the folder had loaded. */
+function renewFolderMenu() {
+  const shown = folderMenu.querySelector("[role=menu]");
+  if (!shown || shown.textContent === folderChoices().map(({ text }) => text).join("")) return;
+  const opener = folderMenu.querySelector("button");
+  opener.click();
+  opener.click();
+}
+
 /** What a right click beside the entries offers. */
 export const backgroundChoices = () => [...(can(listing.folder, "write") ? [newFolder(), ...additions()] : []), ...folderChoices()];
 
@@ -79,6 +91,6 @@ export function prepareToolbar(sort) {
   add.classList.add("changes", "writes");
   at("new-folder").before(add);
   at("new-folder").onclick = newFolder().run;
-  at("where").append(menu("Sort and view", () => viewChoices(sort), "icon sort"), menu("What to do with this folder", folderChoices));
+  at("where").append(menu("Sort and view", () => viewChoices(sort), "icon sort"), folderMenu);
   at("columns").append(...Object.entries(COLUMNS).map(([value, text]) => button(text, () => sort(value), { value, className: value })));
 }

@@ -97,7 +97,7 @@ impl Proxy {
             let view = self.files(call).pins()?;
             self.cluster.local().catch_up().await?;
             for cid in &cids {
-                if view.get(cid).await?.mode == PinMode::Recursive {
+                if view.get(cid).await?.is_recursive_for_good() {
                     return Err(Error::conflict(format!("{cid} is pinned recursively")));
                 }
             }
@@ -144,7 +144,7 @@ impl Proxy {
         self.cluster.local().catch_up().await?;
         for cid in cids {
             match view.get(cid).await {
-                Ok(pin) if pin.mode == PinMode::Recursive => {
+                Ok(pin) if pin.is_recursive_for_good() => {
                     return Err(Error::conflict(format!("pin: {cid} already pinned recursively")));
                 }
                 Err(error) if error.kind() != Kind::NotFound => return Err(error),

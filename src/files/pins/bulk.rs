@@ -590,7 +590,7 @@ fn settle(
         allocated(pin, &named, &options.user_allocations, candidates)?;
         return Ok(PinDecision::Ready(Box::new(ready)));
     };
-    if existing.mode == PinMode::Recursive && pin.mode == PinMode::Direct {
+    if existing.is_recursive_for_good() && pin.mode == PinMode::Direct {
         return Err(Error::conflict(
             "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
         ));

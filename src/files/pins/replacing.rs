@@ -7,8 +7,8 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::types::UnpinOutcome;
 use pinfold_state::public::PublicChange;
 use pinfold_state::replacement::ReplacedClaim;
-use pinfold_state::tree::{ClaimEnd, Node, NodePath, StoredCid, ROOT};
-use pinfold_state::{mark_in, PinRequest};
+use pinfold_state::tree::{ClaimEnd, Lookup as _, Node, NodePath, StoredCid, ROOT};
+use pinfold_state::{mark_in, version, PinRequest};
 
 impl Files {
     /// Like [`Files::unpin`], but the content stays until `successor`, which is pinned, has its copies.
@@ -29,7 +29,7 @@ impl Files {
         if was_plain {
             return Ok(());
         }
-        // An entry that no claim can stand in for keeps its content in Removed.
+        // A restricted entry keeps its content in Removed, where its readers still find it.
         let ending =
             if self.keep_added_for(old, successor).await? { ClaimEnd::Unpin } else { ClaimEnd::Removal };
         let has_entries = !self.added(old).await?.is_empty();
@@ -75,19 +75,24 @@ impl Files {
         Ok(())
     }
 
-    /// Gives the added entries of `old` a claim that outlasts them. Returns whether that was possible.
+    /// Gives the added entries of `old` a claim that outlasts them. Returns whether everybody may see it.
     pub(super) async fn keep_added_for(&self, old: Cid, successor: Cid) -> Result<bool> {
         let mut entries = self.added(old).await?;
-        let is_open = |path: &NodePath| {
-            path.node.terms.claim.added().is_some() && path.area() == ROOT && path.access().is_none()
+        let may_hide = self.tree.speaks(version::HIDDEN_CLAIMS)?;
+        let can_be_kept = |path: &NodePath| {
+            path.node.terms.claim.added().is_some()
+                && path.area() == ROOT
+                && (may_hide || path.access().is_none())
         };
-        entries.retain(|(path, _)| self.service.pins.keeps_replaced() && is_open(path));
-        let lasting = entries.iter().max_by_key(|(_, added)| added.expires.unwrap_or(i64::MAX));
+        entries.retain(|(path, _)| self.service.pins.keeps_replaced() && can_be_kept(path));
+        let lasting = entries
+            .iter()
+            .max_by_key(|(path, added)| (path.access().is_none(), added.expires.unwrap_or(i64::MAX)));
         let Some((path, _)) = lasting else { return Ok(false) };
         self.service
             .pins
             .commit_replacement(old, ReplacedClaim::Entry(path.node.id), successor, None)
             .await?;
-        Ok(true)
+        Ok(path.access().is_none())
     }
 }

@@ -32,10 +32,9 @@ use super::embedded::blocks::Hash;
 use super::embedded::{EmbeddedConfig, EmbeddedNode, OpeningProgress};
 use super::slow_disk::{wait_for_store, SPIN_UP};
 use super::unixfs::{BlockGetter, ImportSettings};
-use super::Availability;
 use super::{
-    Block, DamageSender, Durability, Ipfs, IpfsId, IpfsPin, Lease, NodeRun, PendingWrite, PinProgress,
-    PinTask, RepoStat, StoreUnavailable, WantedContent,
+    Availability, Block, DamageSender, Durability, Ipfs, IpfsId, IpfsPin, Lease, NodeRun, PendingWrite,
+    PinProgress, PinTask, RepoStat, StoreUnavailable, WantedContent,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -49,7 +48,6 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PinMode;
-use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -308,9 +306,12 @@ impl Inner {
         };
         runtime::unblock(move || mark::settle(&location, &found)).await.map_err(blame)?;
         let suspects = self.suspects.clone();
-        let suspects = runtime::unblock(move || suspects.lock().load()).await.unwrap_or_else(|error| {
-log::warn!(target: "embedded", "{error}; run `pinfold scrub` to find the damaged blocks that it lists");
-BTreeSet::new() });
+        let suspects = runtime::unblock(move || {
+            let mut file = suspects.lock();
+            file.reset();
+            file.take_unread()
+        })
+        .await;
         let config = (self.settings)().await.map_err(blame)?;
         let store = EmbeddedNode::open_store(&config, progress).await.map_err(blame)?;
         suspects.into_iter().for_each(|hash| store.losses().note_unlisted(hash));
@@ -383,7 +384,12 @@ BTreeSet::new() });
 
     /// Blocking.
     fn save_suspects(&self) {
-        let (mut file, state) = (self.suspects.lock(), self.state.lock());
+        let mut file = self.suspects.lock();
+        let node = self.state.lock().node.clone();
+        if let Some(node) = node {
+            file.take_unread().into_iter().for_each(|hash| node.blocks().losses().note_unlisted(hash));
+        }
+        let state = self.state.lock();
         let hashes = match &state.node {
             Some(node) => node.blocks().losses().unlisted(),
             None if state.unlisted.is_empty() => return,

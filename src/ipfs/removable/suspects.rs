@@ -13,18 +13,39 @@ pub(super) struct SuspectBlocks {
     file: PathBuf,
     /// `None` until the file has been read.
     saved: Option<BTreeSet<Hash>>,
+    /// Keeps a failure that lasts from filling the log.
+    is_failing: bool,
 }
 
 impl SuspectBlocks {
     pub(super) fn new(home: &Path) -> SuspectBlocks {
-        SuspectBlocks { file: home.join("suspect-blocks.json"), saved: None }
+        SuspectBlocks { file: home.join("suspect-blocks.json"), saved: None, is_failing: false }
     }
 
+    /// Returns the listed blocks the first time that the file can be read, and after [`SuspectBlocks::reset`].
     /// A damaged file leaves its blocks to the scrub.
-    pub(super) fn load(&mut self) -> Result<BTreeSet<Hash>> {
-        let cids: Vec<String> = JsonFile::read(&self.file)?.intact().unwrap_or_default();
-        let hashes = cids.iter().filter_map(|cid| Some(*cid.parse::<Cid>().ok()?.hash()));
-        Ok(self.saved.insert(hashes.collect()).clone())
+    pub(super) fn take_unread(&mut self) -> BTreeSet<Hash> {
+        if self.saved.is_some() {
+            return BTreeSet::new();
+        }
+        let read = JsonFile::<Vec<String>>::read(&self.file);
+        self.saved = self.logged(read).map(|file| {
+            file.intact().iter().flatten().filter_map(|cid| Some(*cid.parse::<Cid>().ok()?.hash())).collect()
+        });
+        self.saved.clone().unwrap_or_default()
+    }
+
+    /// Call this when the store is opened again, since it then knows none of the blocks.
+    pub(super) fn reset(&mut self) {
+        self.saved = None;
+    }
+
+    fn logged<T>(&mut self, done: Result<T>) -> Option<T> {
+        let was_failing = std::mem::replace(&mut self.is_failing, done.is_err());
+        if let (Err(error), false) = (&done, was_failing) {
+            log::warn!(target: "embedded", "{error}; until that works, only `pinfold scrub` finds the damaged blocks after a restart");
+        }
+        done.ok()
     }
 
     /// Writes only a list that has changed.
@@ -33,9 +54,31 @@ impl SuspectBlocks {
             return;
         }
         let cids = Vec::from_iter(hashes.iter().map(|hash| Cid::new_v1(RAW, *hash).to_string()));
-        match JsonLayout::Compact.write(&self.file, &cids) {
-            Ok(()) => self.saved = Some(hashes),
-            Err(error) => log::debug!(target: "embedded", "cannot note the damaged blocks yet: {error}"),
+        let written = JsonLayout::Compact.write(&self.file, &cids);
+        if self.logged(written).is_some() {
+            self.saved = Some(hashes);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_that_cannot_be_read_is_kept_and_read_later() {
+        let (home, hashes) =
+            (tempfile::tempdir().unwrap(), BTreeSet::from([Hash::wrap(0, b"block").unwrap()]));
+        let (mut list, aside) = (SuspectBlocks::new(home.path()), home.path().join("aside"));
+        assert!(list.take_unread().is_empty());
+        list.save(hashes.clone());
+        list.reset();
+        std::fs::rename(&list.file, &aside).unwrap();
+        std::fs::create_dir(&list.file).unwrap();
+        assert!(list.take_unread().is_empty());
+        std::fs::remove_dir(&list.file).unwrap();
+        std::fs::rename(aside, &list.file).unwrap();
+        list.save(BTreeSet::new());
+        assert_eq!([list.take_unread(), list.take_unread()], [hashes, BTreeSet::new()]);
     }
 }

@@ -187,7 +187,7 @@ impl PinService {
     /// Allocates holders to a pin that replaces `existing`.
     #[boxed]
     pub async fn placed(&self, mut pin: Pin, existing: Option<&Pin>, preferred: &[PeerId]) -> Result<Pin> {
-        if existing.is_some_and(|e| e.mode == PinMode::Recursive && pin.mode == PinMode::Direct) {
+        if existing.is_some_and(|e| e.is_recursive_for_good() && pin.mode == PinMode::Direct) {
             return Err(Error::conflict(
                 "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
             ));

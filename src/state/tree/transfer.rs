@@ -127,7 +127,7 @@ impl Tree {
     /// The unnamed pin of a folder that was uploaded to a restricted one is not revealed by a single file
     /// moved out of it.
     pub fn shows(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
-        if *viewer == Viewer::Board || !pin.is_only_filed() {
+        if *viewer == Viewer::Board || pin.has_open_claim() {
             return Ok(true);
         }
         let (mut sees_some, mut sees_all) = (false, true);
@@ -219,7 +219,7 @@ impl Tree {
                 return Ok(false);
             }
         }
-        Ok(pin.is_only_filed())
+        Ok(!pin.has_open_claim())
     }
 
     /// The lines of an export with what `viewer` may see, each with its newline. Blocks.

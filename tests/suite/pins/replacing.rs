@@ -217,3 +217,18 @@ fn a_replaced_upload_is_not_public_below_a_folder_or_after_its_deletion() {
     assert_eq!(marks(), json!([null, "false", "false"]));
     assert!(survives_a_collection(board, &cids[1]));
 }
+
+#[test]
+fn a_direct_pin_of_the_old_version_takes_effect_when_the_new_one_is_there() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    let old = pin_first_version(board, &[]);
+    update(board, &old, 2);
+    assert_eq!(kubo_call(board, &format!("pin/add?recursive=false&arg={old}")).status, 200);
+    board.does(&["pin", "add", "--mode=direct", &old]);
+    let mode = || board.json("GET", &format!("/allocations/{old}"))["mode"].take();
+    assert_eq!(mode(), "recursive");
+    arrive(board, 2);
+    becomes(json!("direct"), mode);
+    board.wait_status(&old, "pinned", 1);
+}

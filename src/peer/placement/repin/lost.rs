@@ -40,11 +40,13 @@ pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
 struct LostContent {
     count: u64,
     names: Vec<String>,
+    /// Whether no board could record some of these pins as lost.
+    is_unrecorded: bool,
 }
 
 impl LostContent {
     fn describe(self, peer: PeerId, is_complete: bool) -> String {
-        let LostContent { count, names } = self;
+        let LostContent { count, names, is_unrecorded } = self;
         if count == 0 {
             let unfinished = "not all pins could be checked: `pinfold ls --lost` lists what has no copy left";
             return if is_complete { String::new() } else { here(unfinished) };
@@ -54,7 +56,9 @@ impl LostContent {
         let what = format!("{at_least}{pins} of peer {peer} {have} no copy on the boards in reach");
         log::error!(target: "cluster", "{what}");
         let more = if count > names.len() as u64 { ", …" } else { "" };
-        format!("{what}: {}{more}. {}", names.join(", "), here("`pinfold ls --lost` lists the files"))
+        let advice =
+            if is_unrecorded { "; save that list now, because no board could record the loss" } else { "" };
+        format!("{what}: {}{more}. {}{advice}", names.join(", "), here("`pinfold ls --lost` lists the files"))
     }
 }
 
@@ -160,10 +164,13 @@ impl PlacementService {
                     lost.names.push(self.name_for(pin.cid, viewer.clone()).await?);
                 }
             }
-            // Every board takes note, since any of them may be the next to leave.
+            // One note is enough to keep a pin from passing for never fetched, but any board may leave next.
             let boards =
                 self.local.holder_ids().into_iter().filter(|board| !keys.is_empty() && in_reach(board));
-            futures::future::join_all(boards.map(|board| self.local.rpc.ask(board, &NOTE_LOST, &keys))).await;
+            let notes =
+                futures::future::join_all(boards.map(|board| self.local.rpc.ask(board, &NOTE_LOST, &keys)))
+                    .await;
+            lost.is_unrecorded |= !keys.is_empty() && notes.iter().all(Result::is_err);
         }
         Ok(())
     }
