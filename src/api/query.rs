@@ -53,6 +53,7 @@ impl Query {
             replication_max,
             min_boards: 0,
             spares_entries: false,
+            is_from_service: false,
             shard_size,
             user_allocations,
             expire_at,

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 pub static BUDGET: MemoryBudget = MemoryBudget::new();
@@ -16,6 +17,13 @@ pub const MAX_RESERVATION: usize = 33 * MIB;
 const MIB: usize = 1 << 20;
 /// A waiting visitor occupies a connection that a user may need.
 const MAX_WAITING_VISITORS: usize = 128;
+/// What each [`Consumer`] gets even when others have filled the budget: two uploads, or seven downloads.
+const SHARE: usize = 4 * MIB;
+/// Transfers are ended one by one, so that no more of them go than necessary.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Identifies a user, token or link.
+pub type Consumer = u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
@@ -29,6 +37,15 @@ pub enum Priority {
 }
 
 impl Priority {
+    /// The limit on total usage for a consumer who stays within their share.
+    fn share_ceiling(self) -> usize {
+        if self == Priority::User {
+            78 * MIB
+        } else {
+            72 * MIB
+        }
+    }
+
     fn for_visitor(self, bytes: usize) -> usize {
         if self == Priority::Visitor {
             bytes
@@ -58,12 +75,15 @@ struct BudgetState {
     used: usize,
     /// The part of `used` that visitors hold.
     used_by_visitors: usize,
-    /// Oldest first.
     users: Vec<Waiter>,
     visitors: Vec<Waiter>,
+    /// The part of `used` that each consumer holds; never 0.
+    held: BTreeMap<Consumer, usize>,
+    last_eviction: Option<Instant>,
 }
 
 struct Waiter {
+    consumer: Option<Consumer>,
     bytes: usize,
     since: Instant,
     grant: oneshot::Sender<Reservation>,
@@ -71,6 +91,7 @@ struct Waiter {
 
 /// Bytes reserved from a budget, released on drop.
 pub struct Reservation {
+    consumer: Option<Consumer>,
     budget: &'static MemoryBudget,
     bytes: usize,
     /// The part of `bytes` that was reserved for a visitor.
@@ -78,15 +99,55 @@ pub struct Reservation {
 }
 
 impl BudgetState {
+    fn held_by(&self, consumer: Option<Consumer>) -> usize {
+        consumer.and_then(|consumer| self.held.get(&consumer)).copied().unwrap_or(0)
+    }
+
+    /// The other users who wait although they have less than their share.
+    fn deprived(&self, by: Option<Consumer>) -> impl Iterator<Item = &Waiter> {
+        self.users.iter().filter(move |user| {
+            user.consumer != by && !user.grant.is_canceled() && self.held_by(user.consumer) < SHARE
+        })
+    }
+
+    fn add(&mut self, consumer: Option<Consumer>, bytes: usize) {
+        self.used += bytes;
+        if let Some(consumer) = consumer.filter(|_| bytes > 0) {
+            *self.held.entry(consumer).or_default() += bytes;
+        }
+    }
+
     /// Takes `more` bytes for a reservation that has `held`, if they fit.
-    fn take(&mut self, priority: Priority, held: usize, more: usize) -> bool {
-        let is_next = priority == Priority::User || self.users.iter().all(|user| user.grant.is_canceled());
-        let fits = is_next && self.used.saturating_add(more) <= priority.ceiling(held.saturating_add(more));
+    fn take(&mut self, consumer: Option<Consumer>, priority: Priority, held: usize, more: usize) -> bool {
+        let (own, total) = (self.held_by(consumer), self.used.saturating_add(more));
+        let is_next = || match priority {
+            Priority::User => own < SHARE || self.deprived(consumer).next().is_none(),
+            _ => self.users.iter().all(|user| user.grant.is_canceled()),
+        };
+        let is_share =
+            consumer.is_some() && own.saturating_add(more) <= SHARE && total <= priority.share_ceiling();
+        let fits = is_share || total <= priority.ceiling(held.saturating_add(more)) && is_next();
         if fits {
-            self.used += more;
+            self.add(consumer, more);
             self.used_by_visitors += priority.for_visitor(more);
         }
         fits
+    }
+
+    /// Takes the memory for the waiters that fit, beginning with those who hold least.
+    fn admit(&mut self, priority: Priority) -> Vec<Waiter> {
+        let mut queue = std::mem::take(self.queue(priority));
+        queue.sort_by_key(|waiter| (self.held_by(waiter.consumer), waiter.since));
+        let mut admitted = Vec::new();
+        for waiter in queue {
+            let place = match priority {
+                _ if self.take(waiter.consumer, priority, 0, waiter.bytes) => &mut admitted,
+                Priority::User => &mut self.users,
+                _ => &mut self.visitors,
+            };
+            place.push(waiter);
+        }
+        admitted
     }
 
     /// The queue for a priority, with cancelled waiters removed.
@@ -104,12 +165,18 @@ impl MemoryBudget {
             used_by_visitors: 0,
             users: Vec::new(),
             visitors: Vec::new(),
+            held: BTreeMap::new(),
+            last_eviction: None,
         }))
     }
 
     /// An empty reservation, which can grow.
     pub fn empty(&'static self) -> Reservation {
-        Reservation { budget: self, bytes: 0, for_visitor: 0 }
+        self.empty_for(None)
+    }
+
+    pub fn empty_for(&'static self, consumer: Option<Consumer>) -> Reservation {
+        Reservation { consumer, budget: self, bytes: 0, for_visitor: 0 }
     }
 
     pub fn try_reserve(&'static self, priority: Priority, bytes: usize) -> Option<Reservation> {
@@ -119,19 +186,29 @@ impl MemoryBudget {
 
     /// Waits for `bytes`, capped at [`MAX_RESERVATION`]. Returns `None` if too many visitors are already
     /// waiting.
-    pub async fn reserve(&'static self, priority: Priority, bytes: usize) -> Option<Reservation> {
+    pub async fn reserve(
+        &'static self,
+        consumer: Option<Consumer>,
+        priority: Priority,
+        bytes: usize,
+    ) -> Option<Reservation> {
         let bytes = bytes.min(MAX_RESERVATION);
         let granted = {
             let mut state = self.0.lock();
-            if state.take(priority, 0, bytes) {
-                return Some(Reservation { budget: self, bytes, for_visitor: priority.for_visitor(bytes) });
+            if state.take(consumer, priority, 0, bytes) {
+                return Some(Reservation {
+                    consumer,
+                    budget: self,
+                    bytes,
+                    for_visitor: priority.for_visitor(bytes),
+                });
             }
             let queue = state.queue(priority);
             if priority != Priority::User && queue.len() >= MAX_WAITING_VISITORS {
                 return None;
             }
             let (grant, granted) = oneshot::channel();
-            queue.push(Waiter { bytes, since: Instant::now(), grant });
+            queue.push(Waiter { consumer, bytes, since: Instant::now(), grant });
             granted
         };
         granted.await.ok()
@@ -144,29 +221,53 @@ impl MemoryBudget {
         state.queue(Priority::User).iter().any(|user| user.bytes > left && user.since.elapsed() >= min_wait)
     }
 
-    fn release(&'static self, bytes: usize, for_visitor: usize) {
+    fn release(&'static self, consumer: Option<Consumer>, bytes: usize, for_visitor: usize) {
         if bytes == 0 {
             return;
         }
         let mut admitted = Vec::new();
         let mut state = self.0.lock();
         state.used -= bytes;
+        if let Some(consumer) = consumer {
+            let left = state.held.remove(&consumer).unwrap_or(0) - bytes;
+            state.held.extend((left > 0).then_some((consumer, left)));
+        }
         state.used_by_visitors -= for_visitor;
         for priority in [Priority::User, Priority::Visitor] {
-            let mut queue = std::mem::take(state.queue(priority));
-            let fitting = queue.extract_if(.., |waiter| state.take(priority, 0, waiter.bytes));
-            admitted.extend(fitting.map(|waiter| (priority, waiter)));
-            *state.queue(priority) = queue;
+            admitted.extend(state.admit(priority).into_iter().map(|waiter| (priority, waiter)));
         }
         // Unlock first: an undelivered grant is dropped, which takes the lock again.
         drop(state);
-        for (priority, Waiter { bytes, grant, .. }) in admitted {
-            let _ = grant.send(Reservation { budget: self, bytes, for_visitor: priority.for_visitor(bytes) });
+        for (priority, Waiter { consumer, bytes, grant, .. }) in admitted {
+            let _ = grant.send(Reservation {
+                consumer,
+                budget: self,
+                bytes,
+                for_visitor: priority.for_visitor(bytes),
+            });
         }
     }
 }
 
 impl Reservation {
+    pub fn consumer(&self) -> Option<Consumer> {
+        self.consumer
+    }
+
+    /// Whether this transfer has to end: its consumer has a share even without it, and another has waited this
+    /// long for theirs.
+    pub fn is_evicted(&self, min_wait: Duration) -> bool {
+        let mut state = self.budget.0.lock();
+        let is_evicted = self.bytes > 0
+            && state.held_by(self.consumer) >= self.bytes + SHARE
+            && state.last_eviction.is_none_or(|last| last.elapsed() >= EVICTION_INTERVAL)
+            && state.deprived(self.consumer).any(|user| user.since.elapsed() >= min_wait);
+        if is_evicted {
+            state.last_eviction = Some(Instant::now());
+        }
+        is_evicted
+    }
+
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -174,9 +275,9 @@ impl Reservation {
     /// Shrinks, or grows if that needs no waiting. Returns whether it has this size now.
     pub fn try_resize(&mut self, priority: Priority, bytes: usize) -> bool {
         if bytes <= self.bytes {
-            self.budget.release(self.bytes - bytes, self.for_visitor.saturating_sub(bytes));
+            self.budget.release(self.consumer, self.bytes - bytes, self.for_visitor.saturating_sub(bytes));
             self.for_visitor = self.for_visitor.min(bytes);
-        } else if self.budget.0.lock().take(priority, self.bytes, bytes - self.bytes) {
+        } else if self.budget.0.lock().take(self.consumer, priority, self.bytes, bytes - self.bytes) {
             self.for_visitor += priority.for_visitor(bytes - self.bytes);
         } else {
             return false;
@@ -188,7 +289,7 @@ impl Reservation {
     /// Grows to at least this size whatever the ceilings say, for memory that is in use already.
     pub fn cover(&mut self, bytes: usize) {
         if bytes > self.bytes {
-            self.budget.0.lock().used += bytes - self.bytes;
+            self.budget.0.lock().add(self.consumer, bytes - self.bytes);
             self.bytes = bytes;
         }
     }
@@ -196,7 +297,7 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.budget.release(self.bytes, self.for_visitor);
+        self.budget.release(self.consumer, self.bytes, self.for_visitor);
     }
 }
 
@@ -243,10 +344,29 @@ mod tests {
     }
 
     #[test]
+    fn one_consumer_can_fill_the_budget_but_keeps_nobody_waiting() {
+        static OWN: MemoryBudget = MemoryBudget::new();
+        let at_once =
+            |consumer, priority| OWN.reserve(Some(consumer), priority, 2 * MIB).now_or_never().flatten();
+        let mut greedy = Vec::from_iter(std::iter::from_fn(|| at_once(1, User)));
+        assert_eq!(greedy.len(), 30);
+        let [mut more, mut large] = [(1, 2 * MIB), (2, 20 * MIB)]
+            .map(|(consumer, bytes)| OWN.reserve(Some(consumer), User, bytes).boxed());
+        assert!((&mut more).now_or_never().is_none() && !greedy[0].is_evicted(Duration::ZERO));
+        assert!([at_once(2, User), at_once(3, Visitor)].iter().all(Option::is_some));
+        assert!((&mut large).now_or_never().is_none());
+        assert!(!greedy[0].is_evicted(Duration::MAX) && greedy[0].is_evicted(Duration::ZERO));
+        greedy.truncate(20);
+        assert!(more.now_or_never().is_none() && large.now_or_never().is_some());
+        drop(greedy);
+        assert!(OWN.0.lock().held.is_empty());
+    }
+
+    #[test]
     fn visitors_give_way_only_as_far_as_they_are_the_cause() {
         static OWN: MemoryBudget = MemoryBudget::new();
         let mut visitors = fill(&OWN, Visitor, MIB);
-        let mut user = OWN.reserve(User, 30 * MIB).boxed();
+        let mut user = OWN.reserve(None, User, 30 * MIB).boxed();
         assert!((&mut user).now_or_never().is_none());
         assert!(OWN.do_visitors_delay_a_user(Duration::ZERO) && !OWN.do_visitors_delay_a_user(Duration::MAX));
         let mut other_users = OWN.empty();
@@ -263,13 +383,13 @@ mod tests {
     fn a_user_goes_before_visitors_and_giving_up_leaks_nothing() {
         static OWN: MemoryBudget = MemoryBudget::new();
         let waiting = |priority, bytes| {
-            let mut asking = OWN.reserve(priority, bytes).boxed();
+            let mut asking = OWN.reserve(None, priority, bytes).boxed();
             assert!((&mut asking).now_or_never().is_none());
             asking
         };
         let mut held = fill(&OWN, Visitor, MIB);
         let visitors: Vec<_> = (0..MAX_WAITING_VISITORS).map(|_| waiting(Visitor, MIB)).collect();
-        assert!(matches!(OWN.reserve(Visitor, MIB).now_or_never(), Some(None)));
+        assert!(matches!(OWN.reserve(None, Visitor, MIB).now_or_never(), Some(None)));
         drop(waiting(User, MAX_RESERVATION));
         let user = waiting(User, usize::MAX);
         held.truncate(20);

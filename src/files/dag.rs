@@ -117,6 +117,7 @@ impl Files {
     #[boxed]
     pub async fn link(&self, cid: Cid, target: &WriteTarget) -> Result<PlacedEntry> {
         self.principal.check_admin("reach content by its CID")?;
+        self.check_linked(cid, true).await?;
         let subtree = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
         let pin = self.service.pins.described(cid, &self.pin_options(target)?)?;
         let pin = Box::pin(self.placed_with_content(pin)).await?;

@@ -49,6 +49,7 @@ pub use locks::{Lock, LockRequest, Locks};
 pub(crate) use pins::pinning::unmarked;
 pub use place::{OnConflict, PlacedEntry, WriteTarget};
 pub use removed::items::RemovedItem;
+pub use rights::block_guard::BlockGuard;
 pub use rights::pin_view::PinView;
 pub(crate) use rights::quota::QuotaBudget;
 pub use rights::read_grant::ReadGrant;
@@ -104,6 +105,7 @@ pub struct FileService {
     locks: locks::LockTable,
     thumbnails: Arc<thumbnails::Thumbnails>,
     bundled: Mutex<rights::reading::BundledFiles>,
+    supplied: Mutex<rights::block_guard::SuppliedContent>,
     /// Cloned by every upload that this peer is storing.
     receiving: Arc<()>,
     idle_upload_calls: Arc<uploads::add::IdleUploadCalls>,
@@ -126,6 +128,7 @@ impl FileService {
             locks: Default::default(),
             thumbnails: thumbnails::Thumbnails::new(local),
             bundled: Default::default(),
+            supplied: Default::default(),
             receiving: Default::default(),
             idle_upload_calls: Default::default(),
         })
@@ -278,6 +281,7 @@ impl Files {
         if ops.is_empty() {
             return Ok(());
         }
+        pinfold_base::interruption::count_commit()?;
         if self.principal.is_append_only() {
             ops.insert(0, Op::Protect);
         }
@@ -308,27 +312,29 @@ impl Files {
         }
     }
 
+    /// Returns the state's refusal, if any.
+    async fn try_commit(&self, ops: Vec<Op>) -> Result<Option<Error>> {
+        match self.commit(ops).await {
+            Err(error) if error.kind().is_deterministic() => Ok(Some(error)),
+            done => done.map(|()| None),
+        }
+    }
+
     /// Commits the operations of several items together. If the state rejects that, commits each item
     /// separately, so that one cannot block the others. `sizes` holds each item's number of operations.
     /// Returns each item's error, if any.
     async fn commit_each(&self, ops: Vec<Op>, sizes: Vec<usize>) -> Result<Vec<Option<Error>>> {
-        let try_commit = |ops: Vec<Op>| async move {
-            match self.commit(ops).await {
-                Err(error) if error.kind().is_deterministic() => Ok(Some(error)),
-                done => done.map(|()| None),
-            }
-        };
         // The files of a folder all claim the same pin.
         let mut claimed = HashSet::new();
         let is_needed = |op: &&Op| !matches!(op, Op::Keep(pin) if !claimed.insert(pin.clone()));
         let together = ops.iter().filter(is_needed).cloned().collect();
-        if try_commit(together).await?.is_none() {
+        if self.try_commit(together).await?.is_none() {
             return Ok(vec![None; sizes.len()]);
         }
         let mut ops = ops.into_iter();
         let mut refusals = Vec::new();
         for size in sizes {
-            refusals.push(try_commit(ops.by_ref().take(size).collect()).await?);
+            refusals.push(self.try_commit(ops.by_ref().take(size).collect()).await?);
         }
         Ok(refusals)
     }

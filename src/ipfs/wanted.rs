@@ -44,6 +44,14 @@ pub trait ReleaseGuard: Send {
 /// Tells a node what the cluster keeps. Such content is not garbage, even if the node has no pin for it.
 #[async_trait]
 pub trait WantedContent: Send + Sync + 'static {
+    /// Asked before a collection reads the pins. If there is an answer, [`WantedContent::swept`] gets it once all
+    /// blocks are gone that were garbage by now.
+    async fn garbage_so_far(&self) -> Option<u64> {
+        None
+    }
+
+    async fn swept(&self, _garbage: u64) {}
+
     /// Everything that the cluster keeps at this moment, and the guard that may release this peer's copies of
     /// it.
     ///

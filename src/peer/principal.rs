@@ -31,6 +31,11 @@ impl Principal {
         Principal { role: Role::Guest, ..Principal::admin(Viewer::Other) }
     }
 
+    /// Whether the caller is on another machine, and has not logged in.
+    pub fn is_anonymous(&self) -> bool {
+        self.viewer != Viewer::Board && self.author.name.is_empty()
+    }
+
     pub fn admin(viewer: Viewer) -> Principal {
         Principal { viewer, role: Role::Admin, scope: None, author: Author::default(), address: None }
     }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
+use pinfold_base::generations::GenerationalSet;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::embedded::bitswap::BlockSource;
 use pinfold_ipfs::embedded::EmbeddedNode;
 use pinfold_ipfs::unixfs::links_of;
-use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;
@@ -22,27 +22,12 @@ const MAX_REVEALED: usize = 1 << 16;
 /// The pause before each message of about a mebibyte, while the boards exchange blocks.
 const BUSY_DELAY: Duration = Duration::from_millis(250);
 
-/// A set that is replaced gradually: the previous generation counts until it is dropped.
-#[derive(Default)]
-struct GenerationalSet {
-    current: HashSet<u64>,
-    previous: HashSet<u64>,
-}
-
-impl GenerationalSet {
-    fn contains(&self, fingerprint: u64) -> bool {
-        self.current.contains(&fingerprint) || self.previous.contains(&fingerprint)
-    }
-
-    fn advance(&mut self) {
-        self.previous = std::mem::take(&mut self.current);
-    }
-}
-
 pub(super) struct ExposedBlocks {
     node: EmbeddedNode,
     keys: RandomState,
-    /// The cluster has nothing private, so no list is needed.
+    /// The cluster keeps nothing private, so a search reveals nothing.
+    searches_everything: AtomicBool,
+    /// The store has no private garbage either, so no list is needed.
     everything: AtomicBool,
     catalogue: Arc<Catalogue>,
     /// Keyed fingerprints of CIDs that came from outside. They may be searched for, but not served.
@@ -55,8 +40,17 @@ pub(super) struct ExposedBlocks {
 
 impl ExposedBlocks {
     pub fn new(node: EmbeddedNode, catalogue: Arc<Catalogue>) -> ExposedBlocks {
-        let (keys, everything, revealed, allowance, exchanged) = Default::default();
-        ExposedBlocks { node, keys, everything, catalogue, revealed, allowance, exchanged }
+        let (keys, searches_everything, everything, revealed, allowance, exchanged) = Default::default();
+        ExposedBlocks {
+            node,
+            keys,
+            searches_everything,
+            everything,
+            catalogue,
+            revealed,
+            allowance,
+            exchanged,
+        }
     }
 
     pub fn is_everything(&self) -> bool {
@@ -74,17 +68,13 @@ impl ExposedBlocks {
     #[boxed]
     pub async fn may_search(&self, cid: Cid) -> bool {
         let catalogue = self.catalogue.clone();
-        self.is_everything()
+        self.searches_everything.load(Relaxed)
             || self.is_revealed(&cid)
             || runtime::unblock(move || catalogue.contains(&cid)).await
     }
 
     fn reveal(&self, cid: &Cid) {
-        let mut revealed = self.revealed.lock();
-        if revealed.current.len() >= MAX_REVEALED {
-            revealed.advance();
-        }
-        revealed.current.insert(self.keys.hash_one(cid.hash()));
+        self.revealed.lock().insert(self.keys.hash_one(cid.hash()), MAX_REVEALED);
     }
 
     pub fn reveal_links(&self, cid: &Cid, block: &Bytes) {
@@ -95,7 +85,12 @@ impl ExposedBlocks {
 }
 
 impl PublicNode {
-    /// Sets whether every block may be served and searched for. Takes effect at once.
+    /// Sets whether every block may be searched for.
+    pub fn search_everything(&self, everything: bool) {
+        self.exposure.searches_everything.store(everything, Relaxed);
+    }
+
+    /// Sets whether every block may be served. Takes effect at once.
     pub fn expose_everything(&self, everything: bool) {
         if self.exposure.everything.swap(everything, Relaxed) != everything {
             self.announcer.suspend();

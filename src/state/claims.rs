@@ -18,8 +18,7 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::planted::{self, Bug};
-use pinfold_base::types::PinMode;
-use pinfold_base::types::PUBLIC_KEY;
+use pinfold_base::types::{PinMode, PUBLIC_KEY};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -112,6 +111,8 @@ pub(super) struct Claims {
     /// Whether the claim that gave the record its name has ended.
     pub(super) needs_label: bool,
     has_lost_pin: bool,
+    /// Whether only files and hidden claims kept the CID before this command.
+    was_for_files: bool,
     /// Whether the record becomes direct when its replaced claims have ended.
     is_direct_later: bool,
     /// Whether the CID is in the index of [replaced pins](super::replacement), or has to enter it.
@@ -139,6 +140,7 @@ impl Claims {
         // A replaced claim gives the record its label only while there is no other.
         Ok(Claims {
             shares: ClaimShares::of(txn, &record)?,
+            was_for_files: !record.has_open_claim(),
             is_direct_later: is_indexed && record.is_direct_later() && txn.speaks(version::HIDDEN_CLAIMS)?,
             record,
             needs_label: is_indexed,
@@ -216,6 +218,9 @@ impl Claims {
         }
         let Some(copies) = self.shares.all().map(|share| share.copies).reduce(ReplicationFactors::highest)
         else {
+            if self.was_for_files || self.record.mark() == Some(false) {
+                super::private_garbage::note(txn)?;
+            }
             txn.put(Table::Pins, cid.to_bytes(), None)?;
             txn.replace(key(&cid), None)?;
             return Ok(Event::Unpinned(Arc::new(self.record)));

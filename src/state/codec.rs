@@ -59,6 +59,8 @@ pub(super) const FORMAT_16: u8 = 16;
 pub(super) const FORMAT_17: u8 = 17;
 /// Introduced with cluster version 19.
 pub(super) const FORMAT_18: u8 = 18;
+/// Introduced with cluster version 20.
+pub(super) const FORMAT_19: u8 = 19;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

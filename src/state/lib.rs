@@ -35,6 +35,7 @@ mod moves;
 mod names;
 pub mod pin;
 mod pins;
+pub mod private_garbage;
 pub mod public;
 mod query;
 pub mod replacement;

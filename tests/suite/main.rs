@@ -11,10 +11,13 @@ mod harness;
 mod support;
 
 mod access {
+    mod budget_shares;
+    pub(crate) mod linking;
     mod links;
     mod model;
     mod revoking;
     mod roles;
+    mod stopped_rewinds;
     mod tokens;
     mod undo;
 }
@@ -142,7 +145,7 @@ mod members {
 mod pins {
     mod acknowledgements;
     mod bulk_import;
-    mod dead_pins;
+    pub(crate) mod dead_pins;
     mod events;
     mod fresh_writes;
     mod import;

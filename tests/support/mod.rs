@@ -21,6 +21,7 @@ pub mod history;
 pub mod household;
 pub mod http;
 pub mod internet;
+pub mod interruption;
 pub mod ipfs_cluster;
 pub mod kubo;
 pub mod linear;

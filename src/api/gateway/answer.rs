@@ -1,10 +1,12 @@
 //! Serves a content path as a file, a directory page or blocks, with the matching cache headers.
 
+use super::absent::NoBlocks;
 use super::page::{self, LinkBase};
 use super::path::{follow, GatewayPath, ResolvedNode};
 use super::redirects::{self, RuleMatch};
 use super::{clean, escape, header, text, Gateway, GatewayError};
 use crate::http::memory::RequestMemory;
+use crate::http::recheck::while_readable;
 use crate::http::{empty, full, streamed, Response, ResponseBody};
 use crate::precise_status;
 use crate::query::Query;
@@ -69,17 +71,24 @@ impl Gateway {
         memory: &RequestMemory,
         request: &GatewayRequest<'_>,
     ) -> Result<Response, GatewayError> {
-        let ipfs = files.ipfs_for(&[request.path.root.to_string()]).await?;
+        let ipfs = match files.ipfs_for(&[request.path.root.to_string()]).await {
+            Err(error) if error.kind() == Kind::Forbidden && files.principal().is_anonymous() => None,
+            allowed => Some(allowed?),
+        };
+        let reader = |fetch| match &ipfs {
+            Some(ipfs) => ipfs.block_reader(fetch),
+            None => Ok(Arc::new(NoBlocks { fetch }) as _),
+        };
         let requested = FormatRequest::of(request.query, request.headers);
         let cached = request.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let only_here = cached.is_some_and(|value| value.contains("only-if-cached"));
-        let blocks = BlockReader::of(ipfs.block_reader(self.fetch && !only_here)?, self.limit, memory);
+        let blocks = BlockReader::of(reader(self.fetch && !only_here)?, self.limit, memory);
         if only_here && blocks.get(&request.path.root).await.is_err() {
             let text = format!("{:?} not in local datastore", request.path.to_string());
             return Err(GatewayError::new(StatusCode::PRECONDITION_FAILED, &text));
         }
-        let local = BlockReader::of(ipfs.block_reader(false)?, self.limit, memory);
-        match follow(blocks.clone(), &request.path).await {
+        let local = BlockReader::of(reader(false)?, self.limit, memory);
+        let response = match follow(blocks.clone(), &request.path).await {
             Ok(found) => ResolvedContent { files, request, requested, blocks, local, found }.answer().await,
             Err(error)
                 if error.kind() == Kind::NotFound && request.origin.is_some() && requested.form.is_none() =>
@@ -88,7 +97,12 @@ impl Gateway {
                 redirected.ok_or_else(|| unresolved(&request.path, &error))
             }
             Err(error) => Err(unresolved(&request.path, &error)),
-        }
+        }?;
+        Ok(while_readable(
+            response,
+            files.clone(),
+            Vec::from_iter(ipfs.map(|_| request.path.root.to_string())),
+        )?)
     }
 }
 

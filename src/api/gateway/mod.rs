@@ -14,6 +14,7 @@
 //! as with an IP address, pages are sandboxed. The gateway must never write, wait minutes for content that
 //! nobody has, or hold a whole file or folder in memory.
 
+mod absent;
 mod answer;
 mod escape;
 mod host;
@@ -29,7 +30,6 @@ use crate::http::access::AccessFile;
 use crate::http::access_control::{principal, AccessControl, RouteAccess};
 use crate::http::auth::{AuthError, Caller};
 use crate::http::memory::{RequestMemory, DOWNLOAD};
-use crate::http::recheck::while_readable;
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
 use answer::{moved, GatewayRequest};
@@ -42,7 +42,6 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content;
 use pinfold_cluster::Cluster;
 use pinfold_config::{GatewayConfig, HttpListener};
-use pinfold_state::tree::Viewer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -155,14 +154,6 @@ impl Gateway {
         if *method == Method::OPTIONS {
             return Ok(Response::new(empty()));
         }
-        let hosts = ["host", "x-forwarded-host"]
-            .map(|name| request.headers().get(name)?.to_str().ok().map(str::to_owned));
-        let files = self.cluster.files().view(principal(request.extensions()));
-        for text in hosts.into_iter().chain([decode(uri.path(), false)]).flatten() {
-            files
-                .check_named(&text)
-                .map_err(|error| GatewayError::new(precise_status(error.kind()), error.message()))?;
-        }
         if ![Method::GET, Method::HEAD].contains(method) {
             let text = format!("Method {method} not allowed: read only access");
             let mut refused = GatewayError::new(StatusCode::METHOD_NOT_ALLOWED, &text);
@@ -263,19 +254,16 @@ impl Gateway {
             head: request.method() == Method::HEAD,
             origin,
         };
-        let (files, root) =
-            (self.cluster.files().view(principal(request.extensions())), asked.path.root.to_string());
+        let files = self.cluster.files().view(principal(request.extensions()));
         let memory = RequestMemory::of(request.extensions());
-        if *files.viewer() != Viewer::Board && files.principal().author.name.is_empty() {
-            memory.mark_as_visitor();
+        if files.principal().is_anonymous() {
+            memory.mark_as_visitor(files.principal().address);
         }
         if let Err(error) = memory.reserve(DOWNLOAD).await {
             return self.failure(&error);
         }
         let answer = self.content(&files, &memory, &asked).await;
-        let mut response = answer
-            .and_then(|response| Ok(while_readable(response, files, vec![root])?))
-            .unwrap_or_else(GatewayError::response);
+        let mut response = answer.unwrap_or_else(GatewayError::response);
         response.headers_mut().insert("ipfs-uri", header(&uri));
         // Only printable ASCII is safe in a header.
         if shown.bytes().all(|b| (b' '..=b'~').contains(&b)) {

@@ -104,7 +104,10 @@ impl Gateway {
             .network()
             .target(ContentPath { root: ContentRoot::Ipns(name.to_owned()), names: Vec::new() }, false)
             .await?;
-        self.cluster.files().view(principal(request.extensions())).check_named(&target.root.to_string())?;
+        let files = self.cluster.files().view(principal(request.extensions()));
+        if !files.principal().is_anonymous() {
+            files.check_named(&target.root.to_string())?;
+        }
         Ok(target)
     }
 

@@ -13,6 +13,7 @@ use super::access::AccessFile;
 use super::auth::credentials::PresentedCredentials;
 use super::auth::{Auth, AuthError, Caller, LoginLease, LoginState, ReadOnly};
 use super::browsers::{is_part_of_own_page, AllowedOrigins, BrowserGuard};
+use super::memory::RequestMemory;
 use super::message::is_forwarded;
 use super::{local_user, RemoteAddress, Request};
 use hyper::{HeaderMap, Method};
@@ -163,6 +164,9 @@ impl AccessControl {
             return Err(AuthError { user: caller.map(|caller| caller.name()), ..error.into() });
         }
         let principal = self.principal(caller.as_deref(), headers, remote)?;
+        let memory = RequestMemory::of(request.extensions());
+        memory.charge_to(principal.actor());
+        request.body_mut().memory = memory.downgrade();
         request.extensions_mut().insert(principal);
         request.body_mut().lease = caller.clone().map(LoginLease::new);
         Ok(caller)

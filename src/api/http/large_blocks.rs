@@ -63,7 +63,9 @@ impl RequestMemory {
         };
         if !fits {
             let overdraft = if self.is_visitor() { &VISITOR_OVERDRAFT } else { &USER_OVERDRAFT };
-            let reserved = async { BUDGET.reserve(self.priority(), bytes).await.map(BlockGrant::Reserved) };
+            let reserved = async {
+                BUDGET.reserve(self.consumer(), self.priority(), bytes).await.map(BlockGrant::Reserved)
+            };
             let overdrawn = async { Some(BlockGrant::Overdraft(overdraft.acquire().await)) };
             *grant = Some(Box::pin(self.wait_for(smol::future::or(reserved, overdrawn))).await?);
         }

@@ -12,13 +12,14 @@ use hyper::header::{HeaderMap, HeaderValue, CONTENT_LENGTH, RETRY_AFTER};
 use hyper::http::Extensions;
 use hyper::StatusCode;
 use parking_lot::Mutex;
-use pinfold_base::budget::{self, Priority, Reservation, BUDGET};
+use pinfold_base::budget::{self, Consumer, Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::Chunker;
 use std::future::Future;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The block that is being sent and the end of the one before, or the pages of a listing.
@@ -32,7 +33,7 @@ const UPLOAD: usize = UPLOAD_BLOCKS * (256 << 10);
 const CAR_BLOCK: usize = 1 << 20;
 /// What the shortest transfer needs besides its content.
 const OVERHEAD: usize = 32 << 10;
-/// An entry of a folder that is being copied or rewound.
+/// An entry of a folder that is being copied.
 const PACKED_ENTRY: usize = 256;
 /// The entries of a copy go to a temporary file, so this is for the walk, the sort and one log entry.
 const COPY: usize = 4 << 20;
@@ -40,8 +41,8 @@ const COPY: usize = 4 << 20;
 /// Long, because a user's own parallel transfers may be what they are waiting for.
 const USER_WAIT: Duration = Duration::from_secs(600);
 const VISITOR_WAIT: Duration = Duration::from_secs(30);
-/// Once a user has waited this long, visitors' transfers are cut off even if they are not stalled.
-const EVICT_VISITORS_AFTER: Duration = Duration::from_secs(10);
+/// Once a user has waited this long, others' transfers are cut off even if they are not stalled.
+const EVICT_AFTER: Duration = Duration::from_secs(10);
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("10");
 
 static WAITING_USERS: AtomicUsize = AtomicUsize::new(0);
@@ -63,7 +64,7 @@ pub(super) fn must_give_way(is_visitor: bool) -> bool {
 
 /// Whether the transfer of a visitor has to end, because it could keep a user waiting for hours.
 pub fn must_visitor_leave() -> bool {
-    WAITING_USERS.load(Ordering::Relaxed) > 0 && BUDGET.do_visitors_delay_a_user(EVICT_VISITORS_AFTER)
+    WAITING_USERS.load(Ordering::Relaxed) > 0 && BUDGET.do_visitors_delay_a_user(EVICT_AFTER)
 }
 
 /// `count * each`, saturating.
@@ -92,10 +93,6 @@ pub fn for_copy(files: u64) -> usize {
     times(files, PACKED_ENTRY).min(COPY)
 }
 
-pub fn for_rewind(files: u64) -> usize {
-    times(files, PACKED_ENTRY)
-}
-
 /// The declared length of the body, or `u64::MAX` if it is unknown.
 pub fn body_length(headers: &HeaderMap) -> u64 {
     headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok()).unwrap_or(u64::MAX)
@@ -104,6 +101,16 @@ pub fn body_length(headers: &HeaderMap) -> u64 {
 /// An extension of every request. Clones share one reservation.
 #[derive(Clone)]
 pub struct RequestMemory(Arc<SharedMemory>);
+
+/// For what can outlive a request, such as its connection.
+#[derive(Debug, Default)]
+pub(super) struct WeakRequestMemory(Weak<SharedMemory>);
+
+impl WeakRequestMemory {
+    pub(super) fn check_share(&self) -> Result<()> {
+        self.0.upgrade().map_or(Ok(()), |memory| RequestMemory(memory).check_share())
+    }
+}
 
 struct SharedMemory {
     share: Mutex<MemoryShare>,
@@ -128,8 +135,34 @@ impl RequestMemory {
         request.get().cloned().unwrap_or_default()
     }
 
-    pub fn mark_as_visitor(&self) {
+    /// Call this or [`RequestMemory::mark_as_visitor`] before anything is reserved.
+    pub(super) fn charge_to(&self, consumer: Consumer) {
+        self.0.share.lock().reservation = BUDGET.empty_for(Some(consumer));
+    }
+
+    /// All visitors with the same link, or from the same address, have one share.
+    pub fn mark_as_visitor(&self, source: impl Hash) {
+        self.charge_to(BuildHasherDefault::<DefaultHasher>::new().hash_one(source));
         self.0.share.lock().priority = Priority::Visitor;
+    }
+
+    pub(super) fn downgrade(&self) -> WeakRequestMemory {
+        WeakRequestMemory(Arc::downgrade(&self.0))
+    }
+
+    pub(super) fn consumer(&self) -> Option<Consumer> {
+        self.0.share.lock().reservation.consumer()
+    }
+
+    /// Ends a transfer whose user has so many that another gets no memory.
+    fn check_share(&self) -> Result<()> {
+        let is_evicted = WAITING_USERS.load(Ordering::Relaxed) > 0
+            && self.0.share.lock().reservation.is_evicted(EVICT_AFTER);
+        if is_evicted {
+            Err(self.refuse())
+        } else {
+            Ok(())
+        }
     }
 
     /// Resizes the reservation, if that is possible without waiting.
@@ -144,8 +177,8 @@ impl RequestMemory {
         if self.try_reserve(bytes) {
             return Ok(());
         }
-        self.0.share.lock().reservation = BUDGET.empty();
-        let reservation = self.wait_for(BUDGET.reserve(self.priority(), bytes)).await?;
+        self.try_reserve(0);
+        let reservation = self.wait_for(BUDGET.reserve(self.consumer(), self.priority(), bytes)).await?;
         self.0.share.lock().reservation = reservation;
         Ok(())
     }

@@ -9,6 +9,7 @@
 
 use super::access::AccessFile;
 use super::auth::LoginLease;
+use super::memory::WeakRequestMemory;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
@@ -16,8 +17,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::Timer;
-use pinfold_base::runtime::{self, boxed};
+use pinfold_base::runtime::{self, boxed, Timer};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -98,6 +98,7 @@ pub struct Body {
     polled: bool,
     /// Makes the body fail when its sender's login ends.
     pub(super) lease: Option<LoginLease>,
+    pub(super) memory: WeakRequestMemory,
 }
 
 impl Body {
@@ -105,7 +106,15 @@ impl Body {
     /// the body is first asked for, so an unwanted body must not be drained.
     pub(super) fn new(inner: Incoming, silence: Duration, expects_continue: bool) -> Self {
         let inner = (!inner.is_end_stream()).then_some(inner);
-        Body { inner, silence, timer: None, expects_continue, polled: false, lease: None }
+        Body {
+            inner,
+            silence,
+            timer: None,
+            expects_continue,
+            polled: false,
+            lease: None,
+            memory: WeakRequestMemory::default(),
+        }
     }
 
     /// Whether the client sent no body at all.
@@ -141,7 +150,12 @@ impl Stream for Body {
         this.polled = true;
         loop {
             let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
-            if let Some(Err(error)) = this.lease.as_mut().map(|lease| lease.check(cx)) {
+            if let Err(error) = this
+                .lease
+                .as_mut()
+                .map_or(Ok(()), |lease| lease.check(cx))
+                .and_then(|()| this.memory.check_share())
+            {
                 // Dropping the body drains it, so that the client can read the error response.
                 drop(std::mem::take(this));
                 return Poll::Ready(Some(Err(error)));

@@ -45,6 +45,12 @@ pub struct Call {
 }
 
 impl Call {
+    /// Refuses a request that names private content. Routes that need no login take no CIDs, and a refusal there
+    /// would tell anybody what the cluster has.
+    pub fn check_cids(&self, who: RouteAccess, files: &pinfold_files::Files) -> Result<()> {
+        self.words().filter(|_| who > RouteAccess::Linked).try_for_each(|word| files.check_named(word))
+    }
+
     /// The decoded path components and query values.
     pub fn words(&self) -> impl Iterator<Item = &str> {
         self.path.iter().map(String::as_str).chain(self.query.pairs().map(|(_, value)| value))
@@ -246,7 +252,7 @@ async fn respond<A: RoutedApi>(
     let principal = super::access_control::principal(&parts.extensions);
     let memory = RequestMemory::of(&parts.extensions);
     if route.who == RouteAccess::Linked {
-        memory.mark_as_visitor();
+        memory.mark_as_visitor(path.get(1));
     }
     api.respond(
         route,

@@ -6,7 +6,6 @@
 use super::MAX_NAME;
 use crate::listing::{ListingQuery, NameMatching, RequestFilter};
 use crate::query::Query;
-use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::composed;
@@ -28,7 +27,9 @@ pub(super) fn parse(query: &Query) -> Result<ListingQuery> {
         query.get(option).map(|text| Timestamp::parse(text).map_err(|e| bad(option, e))).transpose()
     };
     let cids = query.get("cid").unwrap_or_default().split(',').filter(|text| !text.is_empty());
-    let cids = cids.map(|text| text.parse::<Cid>().map_err(|e| bad("cid", format!("{text}: {e}"))));
+    let cids = cids.map(|text| {
+        pinfold_base::input::content::exact_cid(text).map_err(|e| bad("cid", format!("{text}: {e}")))
+    });
     let cids = cids.collect::<Result<Vec<_>>>()?;
     if cids.len() > MAX_CIDS {
         return Err(bad("cid", format!("{} CIDs; at most {MAX_CIDS} are allowed at once", cids.len())));

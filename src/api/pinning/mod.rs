@@ -285,7 +285,7 @@ impl RoutedApi for PinningApi {
 
     async fn respond(&self, route: &Route<PinningApi>, call: Call) -> Result<Response> {
         let files = self.cluster.files().view(call.principal.clone());
-        call.words().try_for_each(|word| files.check_named(word))?;
+        call.check_cids(route.who, &files)?;
         let is_pin = call.word(0) == "pins";
         (route.answer)(self, call).await.map_err(|error| match error.kind() {
             // Clients of this API expect this one message, whatever is missing.

@@ -47,6 +47,7 @@ impl Rest {
     pub(super) async fn pin_list(&self, call: RestCall, mode: ListMode) -> Result<Response> {
         let mut options = call.query.pin_options()?;
         options.spares_entries = mode == ListMode::PlainPins;
+        options.is_from_service = call.query.flag("from-service", false)?;
         let kind = call.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         if kind.starts_with("multipart/") {
             return Err(Error::invalid(

@@ -179,7 +179,7 @@ impl RoutedApi for Rest {
             return answer.or_else(|error| Ok(self.failed(super::precise_status(error.kind()), &error)));
         }
         let files = self.files(&call);
-        call.words().try_for_each(|word| files.check_named(word))?;
+        call.check_cids(route.who, &files)?;
         let is_account = ["users", "tokens"].contains(&call.word(0));
         match self.answer_revocably(route, call).await {
             Err(error) if is_account && error.kind() == Kind::Conflict => {

@@ -3,11 +3,11 @@
 use super::content::kind_name;
 use super::editing::placement;
 use super::{answer, no_content, switch, Rest, RestCall};
-use crate::http::memory;
-use crate::http::{Body, Response};
+use crate::http::{memory, Body, Response};
 use crate::serving::entries::kind;
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::budget::MAX_RESERVATION;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::pins::{ListEntry, PinListReader};
@@ -25,6 +25,8 @@ use std::collections::VecDeque;
 const LIMITS: [usize; 2] = [100, 10_000];
 /// Bytes of memory for a result and its JSON.
 const LISTED_ITEM: usize = 768;
+/// An entry in the plan of a rewind.
+const REWOUND_ENTRY: usize = 1 << 10;
 
 fn id(text: &str) -> Result<u64> {
     u64::from_str_radix(text, 16)
@@ -100,7 +102,8 @@ impl Rest {
         let to = Timestamp::parse(call.query.get("to").unwrap_or_default()).context("to")?;
         let files = self.editing(call).await?;
         let folder = files.get(&call.tree_path()?)?;
-        call.memory.reserve(memory::for_rewind(folder.node.files())).await?;
+        let entries = files.rewind_size(&folder, MAX_RESERVATION / REWOUND_ENTRY).await?;
+        call.memory.reserve(memory::times(entries, REWOUND_ENTRY)).await?;
         answer(&files.rewind(&folder, to, switch(call, "dry-run")?).await?)
     }
 

@@ -92,7 +92,7 @@ impl Rest {
         if length > MAX_SIZE {
             return Err(Error::too_large(format!("an upload can have at most {MAX_SIZE} bytes: split it")));
         }
-        let Some(slot) = self.uploads.slot() else {
+        let Some(slot) = self.uploads.slot(call.principal.actor()) else {
             let full = "too many uploads in progress: try again in a moment";
             return Ok(self.not_now(&Error::unavailable(full)));
         };

@@ -343,7 +343,7 @@ fn is_space(word: &str) -> bool {
 /// Decodes a name from a subdomain gateway's DNS label: `en-wikipedia--on--ipfs-org` is
 /// `en.wikipedia-on-ipfs.org`.
 pub fn from_label(text: &str, space: &str) -> String {
-    if space == "ipfs" || text.parse::<Cid>().is_ok() {
+    if space == "ipfs" || exact_cid(text).is_ok() {
         return text.to_owned();
     }
     text.split("--").map(|part| part.replace('-', ".")).collect::<Vec<_>>().join("-")

@@ -6,8 +6,7 @@
 
 use super::placement::RestorePlacement;
 use super::BackupService;
-use crate::Principal;
-use crate::{AddPart, PinOptions};
+use crate::{AddPart, PinOptions, Principal};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
@@ -19,7 +18,7 @@ use pinfold_base::input::pins::{ListEntry, MAX_ENTRY};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{TrackerStatus, PUBLIC_KEY};
 use pinfold_files::uploads::add::BlockUpload;
-use pinfold_files::Files;
+use pinfold_files::{BlockGuard, Files};
 use pinfold_ipfs::{car, unixfs};
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_peer::timers::Timers;
@@ -117,6 +116,7 @@ struct PinGroup {
 struct PinRestore {
     service: Arc<BackupService>,
     files: Files,
+    guard: BlockGuard,
     rules: PinRules,
     placement: RestorePlacement,
     groups: BTreeMap<Vec<PeerId>, PinGroup>,
@@ -139,6 +139,7 @@ impl BackupService {
         self.local.catch_up().await?;
         let mut restoring = Box::new(PinRestore {
             service: self.clone(),
+            guard: self.files.view(by.clone()).block_guard().await?,
             files: self.files.view(by),
             rules,
             placement: RestorePlacement::measure(self).await,
@@ -197,17 +198,27 @@ impl PinRestore {
             if block.is_none() {
                 block = match archive.next().await {
                     Ok(block) => block,
-                    Err(error) => break Err(error),
+                    Err(error) => break Err(damaged(error)),
                 };
             }
-            let Some(next) = block.take().or_else(|| root_block.take()) else { break Ok(()) };
-            has_only_root &= next.cid == root;
-            if let Some(Err(error)) = dag.as_mut().map(|dag| dag.add(&next)) {
-                break Err(error);
+            let next = block.take().or_else(|| root_block.take());
+            let is_done = next.is_none();
+            has_only_root &= next.as_ref().is_none_or(|next| next.cid == root);
+            if let Some(Err(error)) = dag.as_mut().zip(next.as_ref()).map(|(dag, next)| dag.add(next)) {
+                break Err(damaged(error));
             }
-            if let Err(error) = group.upload.sink().put(next).await {
-                self.fail(&group.lines, &error);
-                return Err(error);
+            let admitted = match next {
+                Some(next) => self.guard.admit(next).await,
+                None => self.guard.finish().await,
+            };
+            for block in admitted.iter().flatten() {
+                if let Err(error) = group.upload.sink().put(block.clone()).await {
+                    self.fail(&group.lines, &error);
+                    return Err(error);
+                }
+            }
+            if is_done || admitted.is_err() {
+                break admitted.map(drop);
             }
         };
         if self.rules.provisional && has_only_root {
@@ -217,12 +228,14 @@ impl PinRestore {
             line.json["mode"] = "direct".into();
         }
         let taken = read.and_then(|()| match dag.filter(|dag| !dag.covers(&root, line.pin.mode)) {
-            Some(dag) => Err(Error::corrupt(format!("it lacks at least {} of its blocks", dag.missing()))),
+            Some(dag) => {
+                Err(damaged(Error::corrupt(format!("it lacks at least {} of its blocks", dag.missing()))))
+            }
             None => Ok(()),
         });
         group.lines.extend(taken.is_ok().then_some(line));
         self.groups.insert(holders, group);
-        taken.map_err(damaged)
+        taken
     }
 
     /// Whether a line's content is there already, on boards that would refuse its blocks.

@@ -115,6 +115,7 @@ impl CatalogueUpdater {
             let mut alarms = self.alarms.lock();
             *alarms += 1;
             self.public_node.expose_everything(false);
+            self.public_node.search_everything(false);
         }
         if *event == Event::TrustChanged {
             self.urgent.notify();
@@ -195,9 +196,11 @@ impl CatalogueUpdater {
             following.extend(pin.ok().filter(|pin| pin.metadata.contains_key(FOLLOW_KEY)).map(|pin| pin.cid));
         }
         *self.service.network.following.lock() = following;
+        let is_clean = everything && self.service.network.has_collected_private() == Ok(true);
         {
             let now = self.alarms.lock();
-            self.public_node.expose_everything(everything && *now == alarms);
+            self.public_node.search_everything(everything && *now == alarms);
+            self.public_node.expose_everything(is_clean && *now == alarms);
         }
         let folders = self.service.network.public_folders().into_iter().map(|(cid, since)| {
             Ok(PublicRoot {

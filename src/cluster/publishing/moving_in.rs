@@ -110,6 +110,7 @@ impl ServiceImport {
         PinOptions {
             keep,
             spares_entries: true,
+            is_from_service: true,
             metadata: mark.into_iter().collect(),
             ..PinOptions::default()
         }

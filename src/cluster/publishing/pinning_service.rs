@@ -137,7 +137,10 @@ pub fn line(Request { pin, delegates, .. }: Request, is_local: bool) -> Value {
     let as_text = |(key, value): (String, Value)| {
         (key, value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     };
-    let metadata = BTreeMap::from_iter(pin.meta.into_iter().flatten().map(as_text));
+    // The cluster acts on its own keys.
+    let metadata = BTreeMap::from_iter(
+        pin.meta.into_iter().flatten().filter(|(key, _)| !key.starts_with("pinfold.")).map(as_text),
+    );
     json!({ "cid": pin.cid, "name": pin.name, "metadata": metadata, "origins": origins })
 }
 

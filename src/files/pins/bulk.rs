@@ -18,6 +18,7 @@
 mod overrides;
 mod paths;
 mod preview;
+mod rights;
 
 pub use preview::PlannedPin;
 
@@ -321,7 +322,9 @@ impl FileService {
         importer: Arc<Importer>,
     ) -> Result<CheckedBatch> {
         let service = self.clone();
-        runtime::unblock(move || service.check_now(&batch, &importer)).await
+        let judge = importer.clone();
+        let mut checked = runtime::unblock(move || service.check_now(&batch, &importer)).await?;
+        judge.check_links(&mut checked).await.map(|()| checked)
     }
 
     fn check_now(&self, batch: &[ListEntry], importer: &Importer) -> Result<CheckedBatch> {
@@ -355,7 +358,7 @@ impl FileService {
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.summary.lines += 1;
-            let mut pin = match wanted.and_then(|pin| files.check_claim(&pin.cid, pin.mark()).map(|()| pin)) {
+            let mut pin = match wanted.and_then(|pin| importer.check_rights(pin)) {
                 Ok(pin) => pin,
                 Err(error) => {
                     checked.summary.refuse(line, &error);

@@ -60,6 +60,9 @@ impl Files {
     pub async fn check_pinning(&self, cid: Cid, options: &PinOptions) -> Result<()> {
         self.principal.check_admin("pin")?;
         self.check_content(cid).await?;
+        if options.mode == PinMode::Recursive || options.pin_update.is_some() {
+            self.check_linked(cid, true).await?;
+        }
         let source = options.pin_update.map(|source| self.service.local.find(&source)).transpose()?.flatten();
         match mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {
             Some(_) => self.check_pin(cid).await,

@@ -6,10 +6,12 @@ use crate::{now, Files, OnConflict, WriteTarget};
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::exact_cid;
 use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::FolderAccess;
+use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Viewer, DERIVED_IDS,
@@ -256,16 +258,28 @@ impl Files {
 
     /// Refuses the CID of something that the viewer may not see.
     pub fn check_cid(&self, cid: &Cid) -> Result<()> {
-        if self.principal.viewer == Viewer::Board {
-            return Ok(());
+        if self.hides_pin(cid)? {
+            Err(private_content(cid))
+        } else {
+            Ok(())
         }
+    }
+
+    /// Whether a block is the root of a pin, and of none that the viewer may see. Its codec makes no difference
+    /// to the store.
+    pub(super) fn hides_pin(&self, cid: &Cid) -> Result<bool> {
+        if self.principal.viewer == Viewer::Board {
+            return Ok(false);
+        }
+        let aliases = [DAG_PB, RAW]
+            .into_iter()
+            .filter(|codec| *codec != cid.codec())
+            .map(|codec| Cid::new_v1(codec, *cid.hash()));
         let pins: Vec<Pin> = forms_of(cid)
+            .chain(aliases)
             .filter_map(|cid| self.service.local.find(&cid).transpose())
             .collect::<Result<_>>()?;
-        if pins.is_empty() || pins.iter().any(|pin| self.shows(pin)) {
-            return Ok(());
-        }
-        Err(private_content(cid))
+        Ok(!pins.is_empty() && !pins.iter().any(|pin| self.shows(pin)))
     }
 
     /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing
@@ -278,9 +292,19 @@ impl Files {
     }
 }
 
+/// The CIDs in a text such as `arg=/ipfs/CID/name`, in any base.
 pub(crate) fn cids_in(text: &str) -> impl Iterator<Item = Cid> + '_ {
-    let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| word.len() >= SHORTEST_CID);
-    words.filter_map(|word| word.parse().ok())
+    let is_other = |c: char| !c.is_ascii_alphanumeric();
+    // Some bases have punctuation, padding or emoji among their digits.
+    let values = [text].into_iter().chain(text.split_once('=').map(|(_, value)| value));
+    let punctuated = values
+        .flat_map(|value| value.split(['/', ',', ':']).chain([value]))
+        .map(str::trim)
+        .filter(move |word| word.contains(is_other));
+    text.split(is_other)
+        .chain(punctuated)
+        .filter(|word| word.len() >= SHORTEST_CID)
+        .filter_map(|word| exact_cid(word).ok())
 }
 
 /// The v0 and v1 forms of a CID, which address the same blocks.

@@ -14,6 +14,8 @@
 
 pub(super) mod access;
 mod actions;
+pub(crate) mod block_guard;
+mod linking;
 pub(super) mod moving;
 pub(super) mod pin_view;
 mod public;

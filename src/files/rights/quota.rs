@@ -61,7 +61,7 @@ impl Files {
     pub fn quota_budget(&self, target: &WriteTarget) -> Result<QuotaBudget> {
         let path = self.existing_or_folder(target)?;
         let frees = path.node.id != target.folder && !self.principal.is_append_only();
-        let freed = if frees { path.node.size } else { 0 };
+        let freed = if frees { path.node.size + path.node.terms.preview.bytes } else { 0 };
         let left = path.remaining_quota().map_or(u64::MAX, |remaining| remaining.saturating_add(freed));
         Ok(QuotaBudget { left, files: self.clone(), top: path.top().cloned() })
     }

@@ -4,12 +4,14 @@ use super::access::{cids_in, private_content};
 use crate::Files;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use parking_lot::MutexGuard;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
+use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
-use pinfold_state::tree::{EntryId, Lookup as _, Node, Viewer, REMOVED, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, Node, Viewer, LINKED, REMOVED, ROOT, STAGED};
 use pinfold_state::{Command, Event};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -99,7 +101,9 @@ impl Files {
     /// Refuses the CID of something that the viewer may not see, even if it is inside an uploaded folder.
     pub(crate) async fn check_content(&self, cid: Cid) -> Result<()> {
         self.check_cid(&cid)?;
-        if self.principal.viewer == Viewer::Board || self.service.local.find(&cid)?.is_some() {
+        if self.principal.viewer == Viewer::Board
+            || inline_content(&cid).is_none() && self.service.local.find(&cid)?.is_some()
+        {
             return Ok(());
         }
         let files = self.clone();
@@ -109,6 +113,7 @@ impl Files {
     /// Refuses the CID of something inside an uploaded folder, unless the viewer can see that content
     /// somewhere. Blocks.
     pub(crate) fn check_bundled(&self, cid: &Cid) -> Result<()> {
+        self.check_inline_links(cid)?;
         if !self.needs_search(cid)? {
             return Ok(());
         }
@@ -122,7 +127,7 @@ impl Files {
 
     /// Whether a CID is inside an uploaded folder that is hidden from the viewer, and not known to be visible
     /// elsewhere. Blocks.
-    fn needs_search(&self, cid: &Cid) -> Result<bool> {
+    pub(super) fn needs_search(&self, cid: &Cid) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
@@ -139,8 +144,33 @@ impl Files {
         Ok(is_hidden && !self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)))
     }
 
-    /// The [`BundledFiles`] that may have this content. Blocks.
-    fn bundled_with(&self, cid: &Cid) -> Result<Vec<EntryId>> {
+    /// False if everybody may see every file. Blocks.
+    pub(super) fn may_hide_files(&self) -> Result<bool> {
+        Ok(self.current_index()?.folders.iter().any(|(_, _, files)| *files > 0)
+            || !self.tree.is_empty(LINKED)?
+            || !self.tree.is_empty(STAGED)?)
+    }
+
+    /// Whether the files with this content are all in Removed. Blocks.
+    pub(crate) fn is_only_removed(&self, cid: &Cid) -> Result<bool> {
+        let mut is_removed = false;
+        for form in super::access::forms_of(cid) {
+            let Some(pin) = self.service.local.find(&form)? else { continue };
+            if pin.has_open_claim() || self.tree.any_user(&form, |path| Ok(path.area() == ROOT))? {
+                return Ok(false);
+            }
+            is_removed = true;
+        }
+        for id in self.bundled_with(cid)? {
+            is_removed |= self
+                .tree
+                .path_to(id)?
+                .is_some_and(|path| path.area() == REMOVED && has_content(&path.node, cid));
+        }
+        Ok(is_removed)
+    }
+
+    fn current_index(&self) -> Result<MutexGuard<'_, BundledFiles>> {
         let mut index = self.service.bundled.lock();
         let journal = self.service.local.consensus().journal();
         let now = LogPosition::end_of(self.tree.0.applied().index);
@@ -154,6 +184,12 @@ impl Files {
             self.refresh(&mut index)?;
         }
         index.checked = Some(now);
+        Ok(index)
+    }
+
+    /// The [`BundledFiles`] that may have this content. Blocks.
+    fn bundled_with(&self, cid: &Cid) -> Result<Vec<EntryId>> {
+        let index = self.current_index()?;
         let hash = index.hasher.hash_one(cid.hash().digest());
         let from = &index.entries[index.entries.partition_point(|(known, _)| *known < hash)..];
         Ok(from.iter().take_while(|(known, _)| *known == hash).map(|(_, id)| *id).collect())

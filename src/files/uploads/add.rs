@@ -3,7 +3,7 @@
 //! The importer runs once, on this peer, and sends every block to the holders ([`BlockUpload`]). Whatever a
 //! failed add leaves on a holder is freed by the next garbage collection ([`holder`]).
 
-use crate::{FileService, Files, PlacedEntry, WriteTarget};
+use crate::{BlockGuard, FileService, Files, PlacedEntry, WriteTarget};
 use bstr::{BStr, BString};
 use bytes::Bytes;
 use cid::Cid;
@@ -186,7 +186,14 @@ impl FileService {
         };
         let upload = BlockUpload::for_add(self, &options).await?;
         let (lines, out) = async_channel::bounded(LINES_AHEAD);
+        // What gets an entry or a pin is found there later.
+        let guard = if options.archive || options.no_pin {
+            caller.block_guard().await?
+        } else {
+            BlockGuard::default()
+        };
         let mut import = UploadImport {
+            guard,
             service: self.clone(),
             import,
             options,
@@ -233,6 +240,7 @@ struct UploadImport {
     import: ImportOptions,
     holders: Vec<String>,
     upload: BlockUpload,
+    guard: BlockGuard,
     shortfall: Option<Shortfall>,
     /// The version that this upload replaces.
     replaced: Option<RequestId>,
@@ -347,6 +355,7 @@ impl UploadImport {
         dag: ImportedDag,
         attributes: Attributes,
     ) -> Result<()> {
+        self.guard.note_imported(dag.cid).await?;
         let is_root = !self.options.wrap && !path.contains(&b'/');
         // A folder entry needs a name. Like Kubo, fall back to the CID.
         let path = if path.is_empty() && !is_root { dag.cid.to_string().into() } else { path };
@@ -359,6 +368,7 @@ impl UploadImport {
     }
 
     async fn keep_for_commit(&mut self, item: &UploadItem) -> Result<()> {
+        self.guard.note_imported(item.dag.cid).await?;
         self.roots += usize::from(item.is_root);
         if item.is_root || self.tree_upload.is_some() {
             self.finished.push(item).await?;

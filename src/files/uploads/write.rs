@@ -2,10 +2,9 @@
 //! write changes nothing.
 
 use super::add::BlockUpload;
-use crate::compat;
 use crate::dag::entry_of;
 use crate::thumbnails::may_need_thumbnail;
-use crate::{Files, OnConflict, PlacedEntry, Subtree, WriteTarget};
+use crate::{compat, Files, OnConflict, PlacedEntry, Subtree, WriteTarget};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{BoxStream, TryStreamExt as _};
@@ -18,7 +17,7 @@ use pinfold_peer::pins::options::PinOptions;
 use pinfold_state::tree::{
     Entry, EntryKind, EntrySetting, FolderForm, Lookup as _, NodePath, Op, ReplicationFactors, StoredCid,
 };
-use pinfold_state::Pin;
+use pinfold_state::{version, Pin};
 use std::sync::OnceLock;
 
 /// The checksums that a client sent with a file, such as `SHA1:… MD5:…`.
@@ -113,13 +112,29 @@ impl Files {
     #[boxed]
     pub async fn set_preview(&self, file: &NodePath, picture: &[u8]) -> Result<()> {
         self.check_write(file)?;
+        let bytes = u32::try_from(picture.len()).unwrap_or(u32::MAX);
+        self.check_shared_quota(file, u64::from(bytes).saturating_sub(file.node.terms.preview.bytes)).await?;
         let mut upload = BlockUpload::begin(&self.service, copies_options(file.copies())).await?;
         let mut importer = Box::new(FileImporter::new(ImportOptions::v1(), Attributes::default()));
         importer.push(picture, upload.sink()).await?;
         let cid = Box::pin(importer.finish(upload.sink())).await?.cid;
         let (pin, stored) = upload.finish(cid).await?;
         let mut ops = self.claim_ops(&pin)?;
-        ops.push(Op::Set(file.node.id, EntrySetting::Preview(StoredCid(cid))));
+        let preview = StoredCid(cid);
+        // Nothing keeps a former preview, so replacing one could not be undone.
+        if self.principal.is_append_only() && file.node.preview.is_some() {
+            return if file.node.preview == Some(preview) {
+                Ok(())
+            } else {
+                self.principal.check_unscoped("replace a preview")
+            };
+        }
+        let setting = if self.service.local.cluster_version() >= version::HIDDEN_CLAIMS {
+            EntrySetting::CountedPreview(Some((preview, bytes)))
+        } else {
+            EntrySetting::Preview(preview)
+        };
+        ops.push(Op::Set(file.node.id, setting));
         self.commit(ops).await.map(|()| stored.done())
     }
 

@@ -88,9 +88,13 @@ pub(super) async fn collect(
     // A running upload is spared now, but leaves garbage if it fails later.
     node.has_garbage.store(store.has_leases(), Ordering::SeqCst);
     node.uploaded.reset();
+    let garbage = match &wanted {
+        Some(wanted) => wanted.garbage_so_far().await.filter(|_| !store.has_leases()),
+        None => None,
+    };
     let collecting = CollectionGuard::begin(node).await?;
     let pinned = collecting.end_marking(mark(store).await?, "collected").await?;
-    let (live, guard) = unpinned::mark(node, wanted, partial, pinned).await?;
+    let (live, guard) = unpinned::mark(node, wanted.clone(), partial, pinned).await?;
     if let Err(error) = sweep(store, live, &removed).await {
         if error.kind() == Kind::Full {
             // What has been removed so far makes room for the next attempt.
@@ -100,6 +104,9 @@ pub(super) async fn collect(
     }
     if let Some(mut guard) = guard {
         guard.collected().await;
+    }
+    if let Some((wanted, garbage)) = wanted.zip(garbage) {
+        wanted.swept(garbage).await;
     }
     // The pins that needed a lost block may be gone by now.
     store.losses().suspect.notify();

@@ -4,9 +4,8 @@
 //! The store's guarantees still hold: removals follow the rules of garbage collection ([`super::gc`]), reads
 //! verify the hash, and listings hold no transaction between pages.
 
-use super::gc;
 use super::node::{Node, NodeGetter};
-use super::{EmbeddedNode, Pace};
+use super::{gc, EmbeddedNode, Pace};
 use crate::unixfs::hash::RAW;
 use crate::unixfs::BlockGetter;
 use async_trait::async_trait;
@@ -73,9 +72,7 @@ impl BlockGetter for LocalGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         let (node, wanted) = (self.0.clone(), *cid);
         let found = runtime::unblock(move || node.store.get(&wanted)).await?;
-        found.ok_or_else(|| {
-            Error::not_found(format!("block was not found locally (offline): ipld: could not find {cid}"))
-        })
+        found.ok_or_else(|| not_found_locally(cid))
     }
 
     async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
@@ -212,6 +209,11 @@ impl EmbeddedNode {
     pub fn agent(&self) -> &str {
         &self.agent
     }
+}
+
+/// Kubo's words for a block that is missing and may not be fetched.
+pub fn not_found_locally(cid: &Cid) -> Error {
+    Error::not_found(format!("block was not found locally (offline): ipld: could not find {cid}"))
 }
 
 #[cfg(test)]

@@ -36,11 +36,13 @@ mod uploaded;
 mod walk;
 
 use super::unixfs::{self, BlockGetter};
-use super::Availability;
-use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, WantedContent};
+use super::{
+    Availability, Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, WantedContent,
+};
 use async_trait::async_trait;
 use bitswap::Bitswap;
 pub use blocks::{survey, CollectionProgress, CollectionStep, Lease, OpeningProgress, PendingWrite};
+pub use local::not_found_locally;
 pub use node::FetchSession;
 use pinfold_base::error::Result;
 use pinfold_base::input::content::ContentPath;

@@ -7,6 +7,7 @@
 //! | `names`, `keys`, `follow` | resolving names; the cluster's own; those that pins follow |
 
 pub mod catalogue;
+mod collected;
 pub mod follow;
 pub mod keys;
 pub mod names;

@@ -15,6 +15,7 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
+use pinfold_state::private_garbage::last_private_garbage;
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
 use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,6 +55,21 @@ impl ClusterContent {
 
 #[async_trait]
 impl WantedContent for ClusterContent {
+    async fn garbage_so_far(&self) -> Option<u64> {
+        let service = self.service().ok()?;
+        let index = last_private_garbage(&service.local.tree()).ok()??;
+        let is_unpinning =
+            service.has_any(StatusFilter::parse("unpin_queued,unpinning,unpin_error").ok()?).await.ok()?;
+        (!is_unpinning).then_some(index)
+    }
+
+    async fn swept(&self, garbage: u64) {
+        let Ok(service) = self.service() else { return };
+        if let Err(error) = runtime::unblock(move || service.network.note_collected(garbage)).await {
+            log::warn!(target: "public", "cannot record the collection, so the list of public blocks stays in use: {error}");
+        }
+    }
+
     async fn wanted(&self) -> Result<(BoxStream<'static, Result<WantedRoot>>, Box<dyn ReleaseGuard>)> {
         let service = self.service()?;
         let local = &service.local;

@@ -36,6 +36,8 @@ pub struct PinOptions {
     pub keep: KeptOptions,
     /// In a list, the CID of an added entry gets a pin of its own, and the entry stays as it is.
     pub spares_entries: bool,
+    /// The list comes from a pinning service, so it must not publish anything that is private here.
+    pub is_from_service: bool,
 }
 
 impl PinOptions {
@@ -77,6 +79,7 @@ impl PinOptions {
             shard_size,
             min_boards: 0,
             spares_entries: false,
+            is_from_service: false,
             user_allocations: Vec::new(),
             expire_at: (!expire_at.is_zero()).then_some(expire_at),
             deadline: None,
@@ -104,6 +107,7 @@ impl PinOptions {
             pin_update: _,
             keep: _,
             spares_entries: _,
+            is_from_service: _,
         } = self;
         pin.name.clone_from(name);
         pin.mode = *mode;

@@ -59,7 +59,9 @@ pub(super) fn run(ctl: &mut Ctl<'_>, query: &Query, url: &str, args: &PinImport)
     let mut file = spool.into_inner().map_err(std::io::Error::from).context(SPOOLING)?;
     let total = file.stream_position().context(SPOOLING)?;
     file.rewind().context(SPOOLING)?;
-    let imported = send(ctl, query, ListUpload { source: Box::new(file), name: url, total }, args.dry_run);
+    let mut query = query.clone();
+    query.switch("from-service", true);
+    let imported = send(ctl, &query, ListUpload { source: Box::new(file), name: url, total }, args.dry_run);
     if unlisted > 0 {
         writeln!(
             stderr(),

@@ -4,9 +4,9 @@
 use super::succession::Arrival;
 use super::{
     fits_at, is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent,
-    LeaderNote, Lookup, Node, NodePath, Op, PlacedBy, Retention,
+    LeaderNote, Lookup, Node, NodePath, Op, PlacedBy, PreviewTerms, RemovalOrigin, Retention, DERIVED_IDS,
+    DISCARDED, LINKED, REMOVED, ROOT,
 };
-use super::{DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT};
 use crate::codec::to_peer;
 use crate::family::CommandFamily as _;
 use crate::store::Table;
@@ -171,6 +171,12 @@ impl<'d> TreeEditor<'d> {
         let mut origin = match &path.node.origin {
             _ if path.area() == ROOT => path.origin(at, replaced),
             Some(origin) if path.node.folder == REMOVED => origin.clone(),
+            _ if path.area() == REMOVED
+                && path.is_promised()
+                && self.txn.speaks(version::HIDDEN_CLAIMS)? =>
+            {
+                return self.remove_from_removed(path, replaced)
+            }
             _ => return refuse(changed()),
         };
         origin.at = at;
@@ -186,6 +192,26 @@ impl<'d> TreeEditor<'d> {
         node.entry.terms.retention = stay;
         node.entry.origin = Some(origin);
         self.attach(Node { folder: REMOVED, ..node }, false)
+    }
+
+    /// Makes something in a removed folder an item of its own, with that folder's readers and time.
+    fn remove_from_removed(&mut self, path: NodePath, replaced: bool) -> ApplyResult<()> {
+        let Some((origin, top)) = path.removed_from().zip(path.top()) else { return refuse(changed()) };
+        let origin =
+            RemovalOrigin { folder: path.node.folder, at: self.at.unwrap_or_default(), replaced, ..origin };
+        let stay = top.terms.retention;
+        let stay = Retention {
+            keep: path.keep().or(stay.keep),
+            is_protected: stay.is_protected || self.protects,
+            charge: stay.charge.map(|(folder, _)| (folder, path.node.size)),
+        };
+        let mut node = self.detach(path)?;
+        node.entry.terms.retention = Retention { charge: None, ..stay };
+        node.entry.origin = Some(Box::new(origin));
+        let id = node.id;
+        self.attach(Node { folder: REMOVED, ..node }, false)?;
+        // The folder's own charge ends only when it returns, so this one may exceed the quota meanwhile.
+        self.set(id, EntrySetting::Stay(stay))
     }
 
     /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full
@@ -230,7 +256,8 @@ impl<'d> TreeEditor<'d> {
             self.invalidate_review()?;
         }
         let claim = if self.has_claims { Claim::Ordinary } else { Claim::Unrecorded };
-        node.entry.terms = EntryTerms { claim, ..EntryTerms::default() };
+        node.entry.terms =
+            EntryTerms { claim, preview: self.copied_preview(&node)?, ..EntryTerms::default() };
         if let EntryKind::Folder(folder) = &mut node.entry.body {
             (folder.files, folder.height, node.entry.size) = (0, 0, 0);
         }
@@ -291,6 +318,13 @@ impl<'d> TreeEditor<'d> {
             (EntrySetting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
             (EntrySetting::Property(name, None), _) => drop(entry.properties.remove(&name)),
             (EntrySetting::Preview(cid), EntryKind::File) => entry.preview = Some(cid),
+            (EntrySetting::CountedPreview(preview), EntryKind::File) => {
+                entry.preview = preview.map(|(cid, _)| cid);
+                entry.terms.preview = preview.map_or_else(PreviewTerms::default, |(_, bytes)| PreviewTerms {
+                    bytes: bytes.into(),
+                    attached: self.at.filter(|_| self.protects),
+                });
+            }
             (EntrySetting::Quota(quota), EntryKind::Folder(folder)) if old.folder == ROOT => {
                 folder.quota = quota
             }
@@ -309,12 +343,13 @@ impl<'d> TreeEditor<'d> {
                     "only top-level folders have quotas and permissions: name one of those",
                 ))
             }
-            (EntrySetting::Preview(_) | EntrySetting::Form(_), _) => {
+            (EntrySetting::Preview(_) | EntrySetting::CountedPreview(_) | EntrySetting::Form(_), _) => {
                 return refuse(Error::invalid(format!("{:?} cannot have this setting", old.name)))
             }
         }
         path.node.check().map_err(ApplyError::Answer)?;
         self.check_pins(&path.node)?;
+        self.count_preview(&mut path, old.terms.preview.bytes)?;
         self.dirty_pins.extend(old.preview.map(|cid| (cid.0, false)));
         if self.protects && path.area() == ROOT {
             self.note_attributes(&old, &path)?;
@@ -413,6 +448,7 @@ impl<'d> TreeEditor<'d> {
             totals.height = totals.height.max(height);
             totals.files = apply(totals.files, node.files());
             entry.size = apply(entry.size, node.size);
+            entry.terms.preview.bytes = apply(entry.terms.preview.bytes, node.terms.preview.bytes);
             entry.terms.longest_keep =
                 entry.terms.longest_keep.max(node.terms.keep).max(node.terms.longest_keep);
             if !rebuilds {

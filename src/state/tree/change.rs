@@ -60,7 +60,8 @@ pub enum Op {
         name: String,
         line: EntryId,
     },
-    /// Moves an entry to [`REMOVED`](super::REMOVED), or restarts its time there.
+    /// Moves an entry to [`REMOVED`](super::REMOVED), or restarts its time there. From
+    /// [`version::HIDDEN_CLAIMS`] on, it can also take an entry out of a removed folder.
     Remove {
         what: ExpectedEntry,
         replaced: bool,
@@ -197,6 +198,8 @@ pub enum EntrySetting {
         modified: i64,
         mode: Option<u32>,
     },
+    /// A preview with its size, or none. Needs [`version::HIDDEN_CLAIMS`].
+    CountedPreview(Option<(StoredCid, u32)>),
 }
 
 /// A change to the visible tree.
@@ -298,6 +301,7 @@ impl Op {
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES
             }
+            Op::Set(_, EntrySetting::CountedPreview(_)) => version::HIDDEN_CLAIMS,
             _ => version::FILES,
         }
     }
@@ -322,7 +326,7 @@ impl OpBatch {
     }
 
     pub fn is_full(&self) -> bool {
-        self.items >= Command::MAX_BATCH
+        self.items >= if pinfold_base::interruption::splits_batches() { 1 } else { Command::MAX_BATCH }
             || self.ops.len() + MAX_ITEM > MAX_OPS
             || self.bytes >= Command::MAX_BYTES / 2
     }

@@ -3,8 +3,8 @@
 //! These types are serialized as is in rows, the log and exports: a new field requires a new format, and new
 //! variants go at the end. Times are nanoseconds since 1970, by the proposer's clock.
 
-use super::{Claim, DormantSettings, EntryId, LinkTerms, Remnant, Retention, FIRST_ID};
-use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_14, FORMAT_7, FORMAT_9};
+use super::{Claim, DormantSettings, EntryId, LinkTerms, PreviewTerms, Remnant, Retention, FIRST_ID};
+use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_14, FORMAT_19, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
@@ -103,6 +103,9 @@ pub struct EntryTerms {
     /// Files have it from cluster version 15 on, and other items of Removed from 17 on. Exports leave it out.
     #[serde(skip)]
     pub placed: Option<PlacedBy>,
+    /// From cluster version 20 on. Exports leave it out.
+    #[serde(skip)]
+    pub preview: PreviewTerms,
 }
 
 /// Who last wrote, moved or removed a file, and when.
@@ -255,7 +258,7 @@ impl Entry {
 
     /// The bytes that count towards its quota.
     pub fn used(&self) -> u64 {
-        self.size.saturating_add(self.terms.history)
+        self.size.saturating_add(self.terms.history).saturating_add(self.terms.preview.bytes)
     }
 
     /// The pins that it needs.
@@ -316,7 +319,11 @@ impl Entry {
             remnant,
             dormant,
             placed,
+            preview,
         } = &self.terms;
+        if *preview != PreviewTerms::default() {
+            return record::encode(FORMAT_19, &(self, &self.terms, remnant, dormant, placed, preview));
+        }
         if placed.is_some() {
             return record::encode(FORMAT_14, &(self, &self.terms, remnant, dormant, placed));
         }
@@ -342,9 +349,14 @@ impl Entry {
             Some(&FORMAT_11) => record::decode(FORMAT_11, row).map(|(entry, terms, remnant, dormant)| {
                 Entry { terms: EntryTerms { remnant, dormant, ..terms }, ..entry }
             }),
-            _ => record::decode(FORMAT_14, row).map(|(entry, terms, remnant, dormant, placed)| Entry {
-                terms: EntryTerms { remnant, dormant, placed, ..terms },
-                ..entry
+            Some(&FORMAT_14) => {
+                record::decode(FORMAT_14, row).map(|(entry, terms, remnant, dormant, placed)| Entry {
+                    terms: EntryTerms { remnant, dormant, placed, ..terms },
+                    ..entry
+                })
+            }
+            _ => record::decode(FORMAT_19, row).map(|(entry, terms, remnant, dormant, placed, preview)| {
+                Entry { terms: EntryTerms { remnant, dormant, placed, preview, ..terms }, ..entry }
             }),
         };
         entry.map_err(|fault| fault.into_error("a file's record", Kind::Corrupt))

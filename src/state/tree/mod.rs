@@ -17,6 +17,7 @@
 //! | `moves` | where entries were before they were moved |
 //! | `former_access` | the permissions that a folder had at the time of a move |
 //! | `attributes` | the times and modes that an append-only token has overwritten |
+//! | `preview` | how previews count towards a quota |
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
 //! | `succession` | whether an entry continues another |
@@ -55,6 +56,7 @@ mod load;
 mod marks;
 mod model;
 mod moves;
+mod preview;
 mod read;
 mod readers;
 mod release;
@@ -85,6 +87,7 @@ pub use lineage::Lineage;
 pub use link::{LinkTarget, LinkTerms};
 pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
+pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
 pub use readers::opens_wider;
 pub use retention::{Remnant, Retention};

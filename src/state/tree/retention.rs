@@ -38,7 +38,11 @@ impl NodePath {
 
 impl Retention {
     pub(super) fn of(path: &NodePath, is_protected: bool) -> Retention {
-        let charge = path.above.get(1).filter(|_| is_protected).map(|top| (top.id, path.node.size));
+        let charge = path
+            .above
+            .get(1)
+            .filter(|_| is_protected)
+            .map(|top| (top.id, path.node.size.saturating_add(path.node.terms.preview.bytes)));
         Retention { keep: path.keep(), is_protected, charge }
     }
 }

@@ -34,7 +34,7 @@ fn upload(board: &Peer, call: &str, content: &[u8]) -> String {
 }
 
 /// Stores the content of `cid_of(n)` on a board, without a pin.
-pub(super) fn provide(board: &Peer, n: u64) {
+pub(crate) fn provide(board: &Peer, n: u64) {
     let answer = upload(board, "block/put", &n.to_be_bytes());
     assert!(answer.contains(&cid_of(n)), "{answer}");
 }

@@ -30,7 +30,7 @@ fn service(cids: &[String], delegate: &str) -> WebServer {
     let request = |(n, cid): (usize, &String)| {
         json!({
             "requestid": n.to_string(), "status": "pinned", "created": format!("{}-01-01T00:00:00.5Z", 2024 - n),
-            "pin": { "cid": cid, "name": format!("film {n}"), "meta": { "app": "cinema" } }, "delegates": [delegate],
+            "pin": { "cid": cid, "name": format!("film {n}"), "meta": { "app": "cinema", "pinfold.part-of": cid_of(9) } }, "delegates": [delegate],
         })
     };
     let (all, mut is_busy): (Vec<Value>, _) = (cids.iter().enumerate().map(request).collect(), false);
@@ -207,4 +207,22 @@ fn an_exported_key_is_the_same_name_in_kubo() {
     assert_eq!(std::os::unix::fs::PermissionsExt::mode(&permissions) & 0o777, 0o600);
     let Some(kubo) = KuboDaemon::start(None) else { return };
     assert_eq!(kubo.ok(&["key", "import", "blog", &file]).trim(), name);
+}
+
+#[test]
+fn a_service_publishes_nothing_that_is_private_here() {
+    let home = boards(1, &json!({}));
+    let board = &home.peers[0];
+    let delegate = board.go_public("--marked");
+    board.add_user("ann", &[]);
+    let cids = [board.put("ann/diary", "a diary"), board.put("gone", "removed"), board.put("film", "a film")];
+    board.does(&["rm", "gone"]);
+    board.does(&["pin", "add", &cids[2]]);
+    board.does(&["private", &cids[2]]);
+    let service = service(&cids, &delegate);
+    assert!(move_in(board, &service.url, "secret", true).contains(r#""refused":2"#));
+    assert!(!import(board, &service.url, "secret", &["--public"]).status.success());
+    let marks = cids
+        .map(|cid| board.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"].take());
+    assert_eq!(json!(marks), json!([null, null, "false"]));
 }

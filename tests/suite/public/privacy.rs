@@ -253,3 +253,26 @@ fn the_page_has_the_switch_and_marks_a_folder() {
     browser.click("Public");
     browser.shows("#public-files", "site");
 }
+
+#[test]
+fn a_private_file_that_was_deleted_for_good_is_never_served() {
+    let mut home = boards(1, &json!({}));
+    let board = &mut home.peers[0];
+    let spy = Stranger::at(&board.go_public("--all"));
+    board.add_user("ann", &[]);
+    let diary = board.put("ann/diary", "dear diary");
+    board.does(&["rm", "ann/diary"]);
+    board.does(&["removed", "--empty"]);
+    let poster = board.put("poster", "a poster");
+    becomes(true, || spy.gets(&poster));
+    assert!(!spy.gets(&diary));
+    board.stop();
+    board.start(&["daemon"]);
+    let spy = Stranger::at(&board.go_public("--all"));
+    becomes(true, || spy.gets(&poster));
+    assert!(!spy.gets(&diary));
+    // Without the list, even a block that has no pin is served.
+    board.does(&["ipfs", "gc"]);
+    crate::pins::dead_pins::provide(board, 1);
+    becomes([true, false], || [&cid_of(1), &diary].map(|cid| spy.gets(cid)));
+}

@@ -6,16 +6,15 @@
 
 use super::call::{Form, NodeCall};
 use super::dag::Slash;
-use super::path;
 use super::reply::Reply;
 use super::upload::Files;
-use super::Node;
+use super::{path, Node};
 use crate::serving::walk::BlockWalk;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_files::PinView;
+use pinfold_files::{BlockGuard, PinView};
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{car, Block, Ipfs, Lease};
 use serde::Serialize;
@@ -86,6 +85,7 @@ pub(in crate::proxy) enum Line {
 /// An import under way: first all archives, then root by root, then the totals.
 struct DagImport {
     files: Option<Files>,
+    tree: pinfold_files::Files,
     ipfs: Arc<dyn Ipfs>,
     blocks: Arc<dyn BlockGetter>,
     pins: PinView,
@@ -100,9 +100,11 @@ struct DagImport {
 impl DagImport {
     async fn next(&mut self) -> Result<Option<Line>> {
         if let Some(mut files) = self.files.take() {
+            let mut guard = self.tree.block_guard().await?;
             while files.next().await? {
-                self.archive(&mut files).await?;
+                self.archive(&mut files, &mut guard).await?;
             }
+            store(self.ipfs.clone(), guard.finish().await?).await?;
             if !self.pin {
                 self.roots.clear();
             }
@@ -120,7 +122,7 @@ impl DagImport {
         Ok(Some(Line::Stats(Stats { blocks, bytes })))
     }
 
-    async fn archive(&mut self, files: &mut Files) -> Result<()> {
+    async fn archive(&mut self, files: &mut Files, guard: &mut BlockGuard) -> Result<()> {
         let mut stream = files.stream();
         // An empty file is an empty archive, as Kubo has it.
         let Some(first) = stream.next().await.transpose()? else { return Ok(()) };
@@ -149,7 +151,7 @@ impl DagImport {
                 self.stats.bytes += block.data.len() as u64;
                 last = Some(block.cid);
                 bytes += block.data.len();
-                batch.push(block);
+                batch.extend(guard.admit(block).await?);
             }
             if ended || bytes >= BATCH_BYTES || batch.len() >= BATCH_BLOCKS {
                 store(self.ipfs.clone(), std::mem::take(&mut batch)).await?;
@@ -187,6 +189,7 @@ pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> 
     let (embedded, pin) = (node.embedded()?, !local_only && call.flag("pin-roots", true));
     let import = DagImport {
         files: Some(Files::open(form)?),
+        tree: node.tree.clone(),
         ipfs: node.ipfs.clone(),
         blocks: embedded.reader(true),
         pins: node.tree.pins()?,

@@ -5,10 +5,9 @@
 //! and identity.
 
 use super::call::{CidWriter, Form, NodeCall};
-use super::path;
 use super::reply::Reply;
 use super::upload::Files;
-use super::Node;
+use super::{path, Node};
 use bytes::Bytes;
 use cid::{Cid, Hash, MAX_DIGEST};
 use futures::{stream, StreamExt};
@@ -176,7 +175,7 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
     let format = CidFormat::of(call)?;
     let cids = call.cid_writer()?;
     let big = call.flag("allow-big-block", false);
-    let ipfs = node.ipfs.clone();
+    let tree = node.tree.clone();
     let blocks = stream::try_unfold(Files::open(form)?, move |mut files| async move {
         if !files.next().await? {
             return Ok(None);
@@ -186,11 +185,11 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
     });
     let put = blocks
         .map(move |data| {
-            let ipfs = ipfs.clone();
+            let tree = tree.clone();
             async move {
                 let data: Bytes = data?;
                 let (cid, size) = (format.cid(&data)?, data.len() as u64);
-                ipfs.put_blocks(vec![Block::new(cid, data)]).await?;
+                tree.put_block(Block::new(cid, data)).await?;
                 Ok(BlockStat { key: cids.write(&cid), size })
             }
         })

@@ -2,20 +2,18 @@
 
 use super::block::{codec, hash_code, too_big, CidFormat};
 use super::call::{Form, NodeCall};
-use super::path;
 use super::reply::Reply;
 use super::upload::Files;
-use super::Node;
+use super::{path, Node};
 use crate::serving::walk::{BlockWalk, VisitedSet};
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::humanize;
-use pinfold_ipfs::ipld;
 use pinfold_ipfs::unixfs::node::MAX_BLOCK;
 use pinfold_ipfs::unixfs::BlockGetter;
-use pinfold_ipfs::Block;
+use pinfold_ipfs::{ipld, Block};
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -71,9 +69,9 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
     let hash = call.option("hash").unwrap_or("sha2-256");
     let hash = hash_code(hash, &format!("unknown multicodec: {hash:?}"))?;
     let (format, big) = (CidFormat::new(store, hash), call.flag("allow-big-block", false));
-    let ipfs = node.ipfs.clone();
+    let tree = node.tree.clone();
     let put = stream::try_unfold(Files::open(form)?, move |mut files| {
-        let ipfs = ipfs.clone();
+        let tree = tree.clone();
         async move {
             if !files.next().await? {
                 return Ok(None);
@@ -85,7 +83,7 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
                 return Err(too_big(big));
             }
             let cid = format.cid(&data)?;
-            ipfs.put_blocks(vec![Block::new(cid, data)]).await?;
+            tree.put_block(Block::new(cid, data)).await?;
             Ok::<_, Error>(Some((PutOutput { cid: Slash::of(&cid) }, files)))
         }
     });

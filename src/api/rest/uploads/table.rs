@@ -5,6 +5,7 @@ use super::answer::BufferedResponse;
 use super::incoming::Upload;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
+use pinfold_base::budget::Consumer;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::AddedOutput;
@@ -27,13 +28,20 @@ pub(crate) struct Uploads(Arc<UploadTable>);
 struct UploadTable {
     slots: Mutex<HashMap<String, UploadSlot>>,
     open: Arc<Semaphore>,
+    /// As many slots again, for senders who have none.
+    spare: Arc<Semaphore>,
     idle_timeout: Duration,
+}
+
+pub(super) struct OpenSlot {
+    sender: Consumer,
+    _permit: SemaphoreGuardArc,
 }
 
 struct UploadSlot {
     upload: Arc<Upload>,
     /// Held until the import ends.
-    open: Option<SemaphoreGuardArc>,
+    open: Option<OpenSlot>,
     /// Collects the import's result, and expires the upload.
     task: smol::Task<()>,
 }
@@ -43,13 +51,26 @@ impl Uploads {
     pub(crate) fn new(idle_timeout: Duration) -> Uploads {
         Uploads(Arc::new(UploadTable {
             slots: Mutex::default(),
+            spare: Arc::new(Semaphore::new(MAX_OPEN)),
             open: Arc::new(Semaphore::new(MAX_OPEN)),
             idle_timeout,
         }))
     }
 
     /// Acquires a slot, evicting a stalled upload if necessary; `None` if all are active.
-    pub(super) fn slot(&self) -> Option<SemaphoreGuardArc> {
+    pub(super) fn slot(&self, sender: Consumer) -> Option<OpenSlot> {
+        let has_any = || {
+            self.0
+                .slots
+                .lock()
+                .values()
+                .any(|slot| slot.open.as_ref().is_some_and(|open| open.sender == sender))
+        };
+        let permit = self.common_slot().or_else(|| self.0.spare.try_acquire_arc().filter(|_| !has_any()))?;
+        Some(OpenSlot { sender, _permit: permit })
+    }
+
+    fn common_slot(&self) -> Option<SemaphoreGuardArc> {
         self.0.open.try_acquire_arc().or_else(|| {
             let stalled =
                 self.0.forget_oldest(|slot| slot.open.is_some() && slot.upload.is_silent(STALL_THRESHOLD));
@@ -61,7 +82,7 @@ impl Uploads {
     /// Registers an upload and returns its id.
     pub(super) fn begin(
         &self,
-        open: SemaphoreGuardArc,
+        open: OpenSlot,
         upload: Upload,
         added: BoxStream<'static, Result<AddedOutput>>,
     ) -> Result<String> {
@@ -161,11 +182,7 @@ mod tests {
 
     const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-    fn begin(
-        uploads: &Uploads,
-        slot: SemaphoreGuardArc,
-        added: BoxStream<'static, Result<AddedOutput>>,
-    ) -> String {
+    fn begin(uploads: &Uploads, slot: OpenSlot, added: BoxStream<'static, Result<AddedOutput>>) -> String {
         // Nobody reads the pieces here.
         let (import, _) = channel(7);
         uploads.begin(slot, Upload::new(7, true, import), added).expect("a name")
@@ -174,7 +191,7 @@ mod tests {
     #[test]
     fn who_has_been_silent_longest_makes_room() {
         let uploads = Uploads::new(IDLE_TIMEOUT);
-        let one = || uploads.slot().map(|slot| begin(&uploads, slot, stream::pending().boxed()));
+        let one = || uploads.slot(1).map(|slot| begin(&uploads, slot, stream::pending().boxed()));
         let ids: Vec<_> = (0..MAX_OPEN).map(|_| one().expect("room")).collect();
         assert_eq!(one(), None, "all are at work");
         for (id, silent) in [(&ids[2], STALL_THRESHOLD), (&ids[5], 2 * STALL_THRESHOLD)] {
@@ -193,7 +210,7 @@ mod tests {
         let uploads = Uploads::new(IDLE_TIMEOUT);
         let ids: Vec<_> = (0..MAX_ANSWERS + 3)
             .map(|_| {
-                let id = begin(&uploads, uploads.slot().expect("room"), stream::empty().boxed());
+                let id = begin(&uploads, uploads.slot(1).expect("room"), stream::empty().boxed());
                 let upload = uploads.find(&id).expect("it is there");
                 runtime::block_on(upload.answered());
                 // The permit is released shortly after the result is set.

@@ -4,13 +4,16 @@
 //! |---|---|
 //! | `timeline` | where each entry was then, and what can stand for it now |
 //! | `plan` | the steps from the present tree to that one, within the quotas |
+//! | `order` | their order, if they do not fit in one commit |
 //!
 //! Planning changes nothing. A step that is refused holds up only those that depend on it.
 
+mod order;
 mod plan;
 mod timeline;
 
 use crate::{now, Files};
+use order::HeldUpFolders;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
@@ -40,17 +43,21 @@ impl Files {
             // All steps share one timestamp. An entry that leaves a returning folder then never counts as
             // having been at the destination, and stays hidden from the tokens there.
             let at_once = Files { fixed_time: Some(now()), ..self.clone() };
-            // Retry refused steps once, because a later step may have freed the space that they need.
-            let (mut done, refused) = Box::pin(at_once.take_steps(steps)).await?;
-            let (late, refused) =
-                Box::pin(at_once.take_steps(refused.into_iter().map(|(step, _)| step).collect())).await?;
-            done.extend(late);
-            steps = done;
-            skipped.extend(
-                refused
-                    .into_iter()
-                    .map(|(step, why)| SkippedPath { path: step.path, reason: why.message().to_owned() }),
-            );
+            if !at_once.take_at_once(&mut steps).await? {
+                let tree = self.tree.clone();
+                let ordered = runtime::unblock(move || order::in_safe_order(&tree, steps)).await?;
+                // Retry refused steps once, because a later step may have freed the space that they need.
+                let (mut done, refused) = at_once.take_steps(ordered).await?;
+                let (late, refused) =
+                    at_once.take_steps(refused.into_iter().map(|(step, _)| step).collect()).await?;
+                done.extend(late);
+                steps = done;
+                skipped.extend(
+                    refused
+                        .into_iter()
+                        .map(|(step, why)| SkippedPath { path: step.path, reason: why.message().to_owned() }),
+                );
+            }
             self.commit(vec![Op::Review]).await?;
         }
         let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(PlannedStep::shown).collect();
@@ -67,25 +74,59 @@ impl Files {
         })
     }
 
-    /// Returns the steps that were taken, and those that the state has refused.
+    /// How many entries a rewind of this folder may have to keep in memory, up to about `limit`.
+    #[boxed]
+    pub async fn rewind_size(&self, folder: &NodePath, limit: usize) -> Result<u64> {
+        let tree = self.tree.clone();
+        let moves = runtime::unblock(move || tree.moves().take(limit).count()).await;
+        Ok(folder.node.files() + self.tree.area(REMOVED)?.files() + moves as u64)
+    }
+
+    /// Takes all steps in one commit, or none. Returns whether it did.
+    #[boxed]
+    async fn take_at_once(&self, steps: &mut [PlannedStep]) -> Result<bool> {
+        let mut batch = OpBatch::default();
+        for step in steps {
+            if batch.is_full() {
+                return Ok(false);
+            }
+            self.prepare_step(step).await?;
+            batch.push(step.ops.clone());
+        }
+        Ok(self.try_commit(batch.take()).await?.is_none())
+    }
+
+    /// Returns the steps that were taken, and those that were refused or depend on a refused one.
+    #[boxed]
     async fn take_steps(
         &self,
         steps: Vec<PlannedStep>,
     ) -> Result<(Vec<PlannedStep>, Vec<(PlannedStep, Error)>)> {
-        let (mut done, mut refused) = (Vec::new(), Vec::new());
+        let (mut done, mut refused, mut held_up) = (Vec::new(), Vec::new(), HeldUpFolders::default());
         let mut steps = steps.into_iter().peekable();
         while steps.peek().is_some() {
             let (mut batch, mut waiting) = (OpBatch::default(), Vec::new());
             while let Some(mut step) = steps.next_if(|_| !batch.is_full()) {
-                Box::pin(self.prepare_step(&mut step)).await?;
+                self.prepare_step(&mut step).await?;
                 batch.push(step.ops.clone());
                 waiting.push(step);
             }
-            let refusals =
-                self.commit_each(batch.take(), waiting.iter().map(|step| step.ops.len()).collect()).await?;
-            for (step, refusal) in waiting.into_iter().zip(refusals) {
+            if !waiting.iter().any(|step| held_up.holds_up(step))
+                && self.try_commit(batch.take()).await?.is_none()
+            {
+                done.append(&mut waiting);
+            }
+            for step in waiting {
+                let refusal = if held_up.holds_up(&step) {
+                    Some(Error::conflict("it depends on another step that was skipped: rewind again"))
+                } else {
+                    self.try_commit(step.ops.clone()).await?
+                };
                 match refusal {
-                    Some(error) => refused.push((step, error)),
+                    Some(error) => {
+                        held_up.note_refusal(&step);
+                        refused.push((step, error));
+                    }
                     None => done.push(step),
                 }
             }
@@ -94,6 +135,7 @@ impl Files {
     }
 
     /// Prepares an entry's return as for any move or restore: clears public marks and stages a remnant.
+    #[boxed]
     async fn prepare_step(&self, step: &mut PlannedStep) -> Result<()> {
         let Some(returning) = &mut step.returning else { return Ok(()) };
         let Some(from) = self.tree.path_to(returning.id)? else { return Ok(()) };

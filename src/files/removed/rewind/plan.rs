@@ -23,14 +23,18 @@ pub(super) struct PlannedStep {
     pub(super) path: String,
     pub(super) returning: Option<ReturningEntry>,
     pub(super) removed_files: u64,
-    /// The step only frees a name. The displaced entry is returned by a later step.
-    is_interim: bool,
+    /// The step only takes an entry out of the way. A later step returns or replaces that entry.
+    pub(super) is_interim: bool,
     /// The step only restores a time and mode.
     pub(super) resets_attributes: bool,
     /// The top-level folder that the step changes, and that folder's growth in bytes.
-    growth: (EntryId, i128),
+    pub(super) growth: (EntryId, i128),
     /// The index of the step that returns the enclosing folder.
-    after: Option<usize>,
+    pub(super) after: Option<usize>,
+    /// The folder that has to be back before this step.
+    pub(super) awaits: Option<EntryId>,
+    /// The folders that must not return before this step, because they would carry its entry along.
+    pub(super) precedes: Vec<EntryId>,
 }
 
 pub(super) struct ReturningEntry {
@@ -41,6 +45,10 @@ pub(super) struct ReturningEntry {
 }
 
 impl PlannedStep {
+    pub(super) fn returning_id(&self) -> Option<EntryId> {
+        self.returning.as_ref().map(|returning| returning.id)
+    }
+
     pub(super) fn shown(&self) -> Option<RewindStep> {
         let from = self.returning.as_ref().and_then(|returning| returning.from.clone());
         let action = match (&self.returning, &from) {
@@ -293,8 +301,9 @@ impl RewindPlanner<'_> {
 
     /// Adds a step that restores the time and mode of an entry that stays, if needed.
     fn reset_attributes(&mut self, node: &Node, inside: &PendingFolder) -> Result<()> {
-        self.steps.extend(self.timeline.old_attributes(node, inside.mask)?.map(|op| PlannedStep {
-            ops: vec![op],
+        let ops = self.timeline.old_attributes(node, inside.mask)?;
+        self.steps.extend((!ops.is_empty()).then(|| PlannedStep {
+            ops,
             path: inside.path.clone(),
             resets_attributes: true,
             after: inside.after,
@@ -380,6 +389,10 @@ impl RewindPlanner<'_> {
         // These entries never got a return step, so do not move them to Removed.
         for step in self.parked.values() {
             self.steps[*step].ops.clear();
+        }
+        for index in 0..self.steps.len() {
+            self.steps[index].awaits =
+                self.steps[index].after.and_then(|after| self.steps[after].returning_id());
         }
         let mut remaining_by_top = HashMap::new();
         for (top, growth) in self.first.iter().chain(&self.steps).map(|step| step.growth) {

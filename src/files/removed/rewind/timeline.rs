@@ -253,14 +253,16 @@ impl<'f> Timeline<'f> {
         self.past.contains_key(&id)
     }
 
-    /// The operation that restores a time and mode overwritten by an append-only token. `mask` maps a copy to
-    /// its original.
-    pub(super) fn old_attributes(&self, node: &Node, mask: EntryId) -> Result<Option<Op>> {
+    /// The operations that undo what an append-only token has done to an entry's time, mode and preview. `mask`
+    /// maps a copy to its original.
+    pub(super) fn old_attributes(&self, node: &Node, mask: EntryId) -> Result<Vec<Op>> {
         let then = self.files.tree.attributes_at(node.id ^ mask, self.time)?;
         let then = then.filter(|then| (then.modified, then.mode) != (node.modified, node.mode));
-        Ok(then.map(|then| {
-            Op::Set(node.id, EntrySetting::Attributes { modified: then.modified, mode: then.mode })
-        }))
+        let settings = [
+            then.map(|then| EntrySetting::Attributes { modified: then.modified, mode: then.mode }),
+            (node.terms.preview.attached > Some(self.time)).then_some(EntrySetting::CountedPreview(None)),
+        ];
+        Ok(settings.into_iter().flatten().map(|setting| Op::Set(node.id, setting)).collect())
     }
 
     pub(super) fn is_newer(&self, node: &Node) -> bool {

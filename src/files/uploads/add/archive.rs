@@ -65,13 +65,18 @@ impl UploadImport {
                 if pins {
                     outline.add(&block).await?;
                 }
-                self.upload.sink().put(block).await?;
+                for block in self.guard.admit(block).await? {
+                    self.upload.sink().put(block).await?;
+                }
             }
         }
         if let Some(root) = missing.iter().next().filter(|_| self.options.partial.is_none()) {
             return Err(Error::invalid(format!(
                 "the CAR file does not contain its own root {root}: export it again, completely"
             )));
+        }
+        for block in self.guard.finish().await? {
+            self.upload.sink().put(block).await?;
         }
         let committing = self.stored().await?;
         let is_whole = !outline.lacks_blocks();

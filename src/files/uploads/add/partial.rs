@@ -59,6 +59,9 @@ impl UploadImport {
         let (held, lacking) = outline.into_lists().await?;
         self.service.local.catch_up().await?;
         let mut sample = check_rights(caller, roots.to_vec(), lacking).await?;
+        for root in roots {
+            caller.check_linked(*root, true).await?;
+        }
         let gaps = self.service.gaps_below(roots).await;
         let Some(report) = self.options.partial.clone() else {
             sample.extend(gaps.iter().filter_map(|(_, gap)| gap.missing));

@@ -5,6 +5,7 @@
 //! Each content has a unique size, which identifies it in listings.
 
 mod leaks;
+mod stops;
 
 use super::{try_seeds, Failure};
 use crate::support::cluster::{Cluster, Peer};
@@ -128,11 +129,16 @@ struct Household {
     last_path: String,
     commands: Vec<String>,
     exposure: leaks::Exposure,
+    /// After how many commits a request is stopped.
+    commits: Option<usize>,
 }
 
 impl Household {
-    fn start() -> Household {
-        let cluster = opened();
+    fn start(has_stops: bool) -> Household {
+        let mut cluster = opened();
+        if has_stops {
+            cluster.peers[0].split_batches();
+        }
         let peer = &cluster.peers[0];
         for (name, role) in [("boss", "admin"), ("ann", "member"), ("tim", "member"), ("gus", "guest")] {
             peer.add_user(name, &["--role", role]);
@@ -180,6 +186,7 @@ impl Household {
             last_path,
             commands,
             exposure,
+            commits: None,
         };
         for folder in FOLDERS {
             for name in ["a".to_owned(), leaks::name(home.written)] {
@@ -343,12 +350,16 @@ impl Household {
             }
         }
         self.last_path = path;
-        answer.map(|_| plain)
+        // These two may have stopped after a part of their work.
+        (answer.is_some() || self.commits.is_some() && matches!(step.kind, Kind::Restore | Kind::Rewind))
+            .then_some(plain)
     }
 
     /// Sends a request as the user `who`, and returns the response unless it was refused.
     fn ask(&mut self, who: usize, request: &str, body: &str) -> Option<Value> {
-        let (status, answer) = self.logins[who].ask(self.peer(), request, body);
+        let ask = || self.logins[who].ask(self.peer(), request, body);
+        let (status, answer) =
+            self.commits.map_or_else(ask, |commits| self.peer().stopping_after(commits, ask));
         self.commands.push(format!("{}: {request} {body} -> {status} {}", PEOPLE[who], answer.trim()));
         self.exposure.answers[who].push_str(&answer);
         (status < 300).then(|| serde_json::from_str(&answer).unwrap_or_default())
@@ -388,6 +399,7 @@ impl Household {
         }
         self.times.push(Timestamp::now());
         self.check_links()?;
+        self.check_linked_cids()?;
         self.check_marks()
     }
 
@@ -441,7 +453,7 @@ impl Household {
 /// Even seeds end with a rewind, so they delete nothing permanently. Odd seeds end by restoring the protected
 /// files.
 fn run(seed: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
-    let mut home = Household::start();
+    let mut home = Household::start(false);
     let rewinds = seed.is_multiple_of(2);
     let mut earlier = None;
     let mut succeeded = 0;

@@ -1,7 +1,8 @@
 //! Checks for leaks: a link serves only versions of the shared file, no response names a file to a user who
 //! never saw it, and a pin keeps its public or private mark.
 
-use super::{escaped, Content, Household, Step, Tree, GUEST, PEOPLE};
+use super::{escaped, Content, Household, Step, Tree, BOSS, GUEST, PEOPLE};
+use crate::access::linking::inline_folder_with;
 use crate::support::logins::Login;
 use serde_json::{json, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,8 @@ pub(super) struct Exposure {
     /// The responses that each user has received since the last check.
     pub(super) answers: [String; PEOPLE.len()],
     marks: BTreeMap<String, bool>,
+    /// The CID of each content that has been in the tree.
+    pub(super) cids: BTreeMap<Content, String>,
 }
 
 impl Exposure {
@@ -187,6 +190,27 @@ impl Household {
                     body.len(),
                     link.path
                 ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The admin tries every CID inside a new folder block, which must open no more than the CID itself.
+    pub(super) fn check_linked_cids(&mut self) -> Result<(), String> {
+        for (path, content) in self.tree(&Login::default()) {
+            if let Some(content) = content.filter(|content| !self.exposure.cids.contains_key(content)) {
+                let cid = self.stat(&path)["cid"].as_str().expect("a CID").to_owned();
+                self.exposure.cids.insert(content, cid);
+            }
+        }
+        let status = |path: &str| self.logins[BOSS].ask(self.peer(), &format!("GET /ipfs/{path}"), "").0;
+        for (content, cid) in
+            self.exposure.cids.iter().filter(|(content, _)| !self.allowed[BOSS].contains(content))
+        {
+            if status(&format!("{}/f", inline_folder_with(cid.parse().expect("a CID")))) == 200
+                && status(cid) == 403
+            {
+                return Err(format!("the admin reads the file of {content} bytes through a folder block"));
             }
         }
         Ok(())

@@ -1,0 +1,62 @@
+//! Which lines of a list may be pinned. A list that a pinning service has written gets a stranger's rights,
+//! because nobody here has chosen its CIDs.
+
+use super::{CheckedBatch, Importer};
+use crate::rights::access::forms_of;
+use crate::Files;
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::PinMode;
+use pinfold_base::{Error, Result};
+use pinfold_peer::principal::Principal;
+use pinfold_state::Pin;
+
+impl Importer {
+    fn author(&self) -> Files {
+        if self.options.is_from_service {
+            self.files.service.view(Principal::stranger())
+        } else {
+            self.files.clone()
+        }
+    }
+
+    /// Returns the pin with the mark that it may have. Blocks.
+    pub(super) fn check_rights(&self, mut pin: Pin) -> Result<Pin> {
+        self.files.check_claim(&pin.cid, pin.mark())?;
+        if !self.options.is_from_service {
+            return Ok(pin);
+        }
+        self.author().check_claim(&pin.cid, None)?;
+        if self.files.is_only_removed(&pin.cid)? {
+            return Err(Error::conflict(format!(
+                "{} is in Removed here: restore it, or pin it yourself",
+                pin.cid
+            )));
+        }
+        for cid in forms_of(&pin.cid) {
+            if self.files.service.local.find(&cid)?.is_some_and(|known| known.mark() == Some(false)) {
+                pin.set_mark(Some(false));
+            }
+        }
+        Ok(pin)
+    }
+
+    /// Takes the pins that link to private content out of a batch.
+    #[boxed]
+    pub(super) async fn check_links(&self, checked: &mut CheckedBatch) -> Result<()> {
+        let author = self.author();
+        if !author.guards_links().await? {
+            return Ok(());
+        }
+        let all = checked.ready.iter().chain(checked.shrinking.iter().map(|shrinking| &shrinking.ready));
+        let roots = Vec::from_iter(
+            all.filter(|ready| ready.pin.mode == PinMode::Recursive).map(|ready| (ready.line, ready.pin.cid)),
+        );
+        for (line, root) in roots {
+            let Err(error) = author.check_linked(root, false).await else { continue };
+            checked.summary.refuse(line, &error);
+            checked.ready.retain(|ready| ready.line != line);
+            checked.shrinking.retain(|shrinking| shrinking.ready.line != line);
+        }
+        Ok(())
+    }
+}

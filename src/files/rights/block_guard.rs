@@ -1,0 +1,163 @@
+//! Judges the blocks that a caller uploads as they are. One that [links to private content](super::linking)
+//! is held back until the caller has sent that content too.
+
+use super::linking::{stored_links, Suspects};
+use crate::Files;
+use cid::Cid;
+use pinfold_base::generations::GenerationalSet;
+use pinfold_base::runtime::boxed;
+use pinfold_base::{runtime, Result};
+use pinfold_ipfs::unixfs::{links_of, LINKING};
+use pinfold_ipfs::Block;
+use std::hash::{BuildHasher as _, RandomState};
+
+/// Beyond this many bytes, the blocks that are held back are judged at once.
+const MAX_HELD: usize = 4 << 20;
+/// A peer remembers at least this many uploads of private content.
+const REMEMBERED: usize = 1 << 16;
+
+/// Who has lately uploaded content that somebody else keeps in private. Clients may send a DAG in many
+/// requests.
+#[derive(Default)]
+pub(crate) struct SuppliedContent {
+    hasher: RandomState,
+    fingerprints: GenerationalSet,
+}
+
+/// Every block that comes with its CID must pass through this before it is stored.
+#[derive(Default)]
+pub struct BlockGuard {
+    /// `None` if nothing is hidden from the caller.
+    files: Option<Files>,
+    held: Vec<Block>,
+    held_bytes: usize,
+}
+
+impl Files {
+    #[boxed]
+    pub async fn block_guard(&self) -> Result<BlockGuard> {
+        Ok(BlockGuard {
+            files: self.guards_links().await?.then(|| self.clone()),
+            held: Vec::new(),
+            held_bytes: 0,
+        })
+    }
+
+    /// Stores one block on this board, without a pin.
+    #[boxed]
+    pub async fn put_block(&self, block: Block) -> Result<()> {
+        let mut guard = self.block_guard().await?;
+        let mut blocks = guard.admit(block).await?;
+        blocks.extend(guard.finish().await?);
+        self.service.local.ipfs().put_blocks(blocks).await
+    }
+
+    pub(super) fn has_supplied(&self, cid: &Cid) -> bool {
+        let supplied = self.service.supplied.lock();
+        supplied.fingerprints.contains(supplied.hasher.hash_one((self.principal.actor(), cid.hash())))
+    }
+
+    /// Blocks.
+    fn note_supplied(&self, cid: &Cid) -> Result<()> {
+        if self.is_suspect(cid)? {
+            let SuppliedContent { hasher, fingerprints } = &mut *self.service.supplied.lock();
+            fingerprints.insert(hasher.hash_one((self.principal.actor(), cid.hash())), REMEMBERED);
+        }
+        Ok(())
+    }
+
+    /// A store knows blocks only by their hashes, so a block can be read with any codec later. Blocks.
+    fn suspects_in(&self, block: &Block) -> Result<Suspects> {
+        let readings =
+            LINKING.iter().flat_map(|codec| links_of(&Cid::new_v1(*codec, *block.cid.hash()), &block.data));
+        let mut suspects = Suspects::new();
+        for cid in stored_links(readings.flatten().collect()) {
+            suspects.extend(self.is_suspect(&cid)?.then_some(*cid.hash()));
+        }
+        Ok(suspects)
+    }
+
+    /// Returns the suspects that the blocks link to, except those among the blocks themselves. Blocks.
+    fn judge_blocks(&self, blocks: &[Block]) -> Result<Suspects> {
+        let mut suspects = Suspects::new();
+        for block in blocks {
+            suspects.extend(self.suspects_in(block)?);
+        }
+        blocks.iter().for_each(|block| _ = suspects.remove(block.cid.hash()));
+        Ok(suspects)
+    }
+}
+
+impl BlockGuard {
+    /// Takes a block whose hash has been verified. Returns the blocks that may be stored now.
+    pub async fn admit(&mut self, block: Block) -> Result<Vec<Block>> {
+        let Some(files) = self.files.clone() else { return Ok(vec![block]) };
+        let judged = block.clone();
+        let is_harmless = move || -> Result<bool> {
+            let is_harmless = files.suspects_in(&judged)?.is_empty();
+            if is_harmless {
+                files.note_supplied(&judged.cid)?;
+            }
+            Ok(is_harmless)
+        };
+        if runtime::unblock(is_harmless).await? {
+            return Ok(vec![block]);
+        }
+        self.held_bytes += size_of::<Block>() + block.data.len();
+        self.held.push(block);
+        if self.held_bytes > MAX_HELD {
+            self.release_some().await
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    /// Releases the blocks whose links have arrived meanwhile.
+    #[boxed]
+    async fn release_some(&mut self) -> Result<Vec<Block>> {
+        let (Some(files), held) = (self.files.clone(), std::mem::take(&mut self.held)) else {
+            return Ok(Vec::new());
+        };
+        let sort = move || -> Result<_> {
+            let (mut free, mut left) = (Vec::new(), Vec::new());
+            // Most archives have a folder before its contents.
+            for block in held.into_iter().rev() {
+                if files.suspects_in(&block)?.is_empty() {
+                    files.note_supplied(&block.cid)?;
+                    free.push(block);
+                } else {
+                    left.push(block);
+                }
+            }
+            left.reverse();
+            Ok((free, left))
+        };
+        let (mut free, left) = runtime::unblock(sort).await?;
+        self.held_bytes = left.iter().map(|block| size_of::<Block>() + block.data.len()).sum();
+        self.held = left;
+        if self.held_bytes > MAX_HELD / 2 {
+            free.extend(self.finish().await?);
+        }
+        Ok(free)
+    }
+
+    /// Notes a file or folder that was imported from the caller's bytes.
+    pub(crate) async fn note_imported(&self, cid: Cid) -> Result<()> {
+        let Some(files) = self.files.clone() else { return Ok(()) };
+        runtime::unblock(move || files.note_supplied(&cid)).await
+    }
+
+    /// Returns the blocks that were held back, or refuses them.
+    #[boxed]
+    pub async fn finish(&mut self) -> Result<Vec<Block>> {
+        let held = std::mem::take(&mut self.held);
+        self.held_bytes = 0;
+        let Some(files) = self.files.clone().filter(|_| !held.is_empty()) else { return Ok(held) };
+        let (judge, judged) = (files.clone(), held.clone());
+        files.check_suspects(runtime::unblock(move || judge.judge_blocks(&judged)).await?).await?;
+        runtime::unblock(move || {
+            held.iter().try_for_each(|block| files.note_supplied(&block.cid)).map(|()| held)
+        })
+        .await
+    }
+}

@@ -1,0 +1,216 @@
+//! Knowing a CID is not having the content: a caller must not reach a private file or folder through a block
+//! that links to it. See decision 61.
+//!
+//! This file judges the links of identity CIDs and of new pins. [`super::block_guard`] judges uploaded blocks.
+
+use crate::Files;
+use bytes::Bytes;
+use cid::{Cid, Hash};
+use futures::TryStreamExt as _;
+use pinfold_base::runtime::boxed;
+use pinfold_base::spill::FingerprintSet;
+use pinfold_base::types::PinMode;
+use pinfold_base::{runtime, Error, Kind, Result};
+use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
+use pinfold_ipfs::unixfs::node::{DataType, PbNode, UnixFs};
+use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
+use pinfold_state::tree::{Viewer, ROOT};
+use std::collections::HashSet;
+use std::time::Duration;
+
+/// How long the visible pins are searched for a second copy of private content.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Most private CIDs for which one search is made.
+const MAX_SUSPECTS: usize = 10_000;
+/// Most folders and files that a walk has found and not read yet.
+const MAX_WAITING: usize = 200_000;
+
+/// Private CIDs that are linked to. The caller may still have the same content elsewhere.
+pub(super) type Suspects = HashSet<Hash>;
+
+/// Replaces identity CIDs by the stored blocks that they link to.
+pub(super) fn stored_links(mut links: Vec<Cid>) -> Vec<Cid> {
+    let mut stored = Vec::new();
+    while let Some(cid) = links.pop() {
+        match inline_content(&cid) {
+            Some(block) => links.extend(links_of(&cid, &Bytes::copy_from_slice(block)).into_iter().flatten()),
+            None => stored.push(cid),
+        }
+    }
+    stored
+}
+
+/// Visits the files and folders in DAGs, as far as their blocks are there, but not the chunks of files.
+struct EntryWalk<'b> {
+    blocks: &'b dyn BlockGetter,
+    /// Packed, because a [`Cid`] takes four times the space.
+    waiting: Vec<Vec<u8>>,
+    seen: FingerprintSet,
+}
+
+impl<'b> EntryWalk<'b> {
+    fn new(blocks: &'b dyn BlockGetter) -> Self {
+        EntryWalk { blocks, waiting: Vec::new(), seen: FingerprintSet::default() }
+    }
+
+    async fn descend(&mut self, cids: Vec<Cid>) -> Result<()> {
+        for cid in cids.into_iter().filter(may_link) {
+            if self.seen.insert(cid).await? {
+                self.waiting.push(cid.to_bytes());
+            }
+        }
+        if self.waiting.len() > MAX_WAITING {
+            return Err(Error::too_large("the content has too many links to check them for private files: pin it with a command on a board"));
+        }
+        Ok(())
+    }
+
+    /// The entries of the next folder.
+    async fn next(&mut self) -> Result<Option<Vec<Cid>>> {
+        while let Some(packed) = self.waiting.pop() {
+            let cid = Cid::try_from(packed).map_err(|error| Error::internal(error.to_string()))?;
+            let block = match self.blocks.get(&cid).await {
+                Err(error) if error.kind() == Kind::NotFound => continue,
+                block => block?,
+            };
+            if !is_file(&cid, &block) {
+                return Ok(Some(stored_links(links_of(&cid, &block).unwrap_or_default())));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn is_file(cid: &Cid, block: &Bytes) -> bool {
+    let kind = || Some(UnixFs::decode(&PbNode::decode(block).ok()?.data?).ok()?.kind);
+    cid.codec() == DAG_PB && matches!(kind(), Some(DataType::File | DataType::Raw))
+}
+
+impl Files {
+    /// Whether the viewer can reach everything below a CID anyway.
+    fn sees_whole_pin(&self, cid: &Cid) -> Result<bool> {
+        Ok(self
+            .service
+            .local
+            .find(cid)?
+            .is_some_and(|pin| pin.mode == PinMode::Recursive && self.shows(&pin)))
+    }
+
+    /// Whether a CID is that of a private file or folder, and the caller has not uploaded it lately. Blocks.
+    pub(super) fn is_suspect(&self, cid: &Cid) -> Result<bool> {
+        Ok((self.hides_pin(cid)? || self.needs_search(cid)?) && !self.has_supplied(cid))
+    }
+
+    /// Refuses an identity CID that links to what the viewer may not see. Blocks.
+    pub(super) fn check_inline_links(&self, cid: &Cid) -> Result<()> {
+        if inline_content(cid).is_none() || self.sees_whole_pin(cid)? {
+            return Ok(());
+        }
+        let (suspects, _) = self.sort_links(stored_links(vec![*cid]))?;
+        refuse_any(&self.not_in_visible_files(suspects)?)
+    }
+
+    /// Returns the suspects, and the links that may lead to more. Blocks.
+    fn sort_links(&self, links: Vec<Cid>) -> Result<(Suspects, Vec<Cid>)> {
+        let (mut suspects, mut unknown) = (Suspects::new(), Vec::new());
+        for cid in links {
+            if self.is_suspect(&cid)? {
+                suspects.insert(*cid.hash());
+            } else if !self.sees_whole_pin(&cid)? {
+                unknown.push(cid);
+            }
+        }
+        Ok((suspects, unknown))
+    }
+
+    /// Refuses a new claim on a DAG that has a private file or folder in it. With `asks_boards`, the blocks
+    /// of other boards are read too.
+    #[boxed]
+    pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
+        if self.principal.viewer == Viewer::Board
+            || !may_link(&root)
+            || self.sees_whole_pin(&root)?
+            || !self.guards_links().await?
+        {
+            return Ok(());
+        }
+        let (ipfs, placement) = (self.service.local.ipfs(), &self.service.placement);
+        let mut links = stored_links(vec![root]);
+        let fetches = asks_boards && placement.on_no_board(links.clone()).await.len() < links.len();
+        let blocks = if fetches { placement.only_stored(self.blocks()?) } else { ipfs.block_reader(false)? };
+        let (mut walk, mut suspects) = (EntryWalk::new(&*blocks), Suspects::new());
+        loop {
+            let files = self.clone();
+            let (found, unknown) = runtime::unblock(move || files.sort_links(links)).await?;
+            suspects.extend(found);
+            if suspects.len() >= MAX_SUSPECTS {
+                self.check_suspects(std::mem::take(&mut suspects)).await?;
+            }
+            walk.descend(unknown).await?;
+            let Some(next) = walk.next().await? else { return self.check_suspects(suspects).await };
+            links = next;
+        }
+    }
+
+    /// Whether stored blocks have to be judged. Kubo hands any block to whoever asks, so it has no use there.
+    pub(crate) async fn guards_links(&self) -> Result<bool> {
+        let (ipfs, files) = (self.service.local.ipfs(), self.clone());
+        if self.principal.viewer == Viewer::Board || ipfs.embedded().is_none() && ipfs.away().is_none() {
+            return Ok(false);
+        }
+        runtime::unblock(move || files.may_hide_files()).await
+    }
+
+    /// Passes if the viewer has the same content in a file or a pin that they may see.
+    #[boxed]
+    pub(super) async fn check_suspects(&self, suspects: Suspects) -> Result<()> {
+        if suspects.is_empty() {
+            return Ok(());
+        }
+        let files = self.clone();
+        let mut suspects = runtime::unblock(move || files.not_in_visible_files(suspects)).await?;
+        match runtime::timeout(SEARCH_TIMEOUT, "the pins", self.drop_pinned(&mut suspects)).await {
+            Err(error) if error.kind() != Kind::Timeout => Err(error),
+            _ => refuse_any(&suspects),
+        }
+    }
+
+    /// Blocks.
+    fn not_in_visible_files(&self, mut suspects: Suspects) -> Result<Suspects> {
+        let mut visible = self.tree.walk(ROOT).only(|node| self.principal.sees(node.access()));
+        while !suspects.is_empty() {
+            let Some((_, node)) = visible.next().transpose()? else { break };
+            node.cid().inspect(|cid| _ = suspects.remove(cid.hash()));
+        }
+        Ok(suspects)
+    }
+
+    /// Drops the suspects that are inside a plain pin or a request on this board.
+    async fn drop_pinned(&self, suspects: &mut Suspects) -> Result<()> {
+        let blocks = self.service.local.ipfs().block_reader(false)?;
+        let (mut pins, mut walk) = (self.service.local.allocations(), EntryWalk::new(&*blocks));
+        while !suspects.is_empty() {
+            let links = match walk.next().await? {
+                Some(links) => links,
+                None => match pins.try_next().await? {
+                    Some(pin) if pin.has_open_claim() && pin.mode == PinMode::Recursive => {
+                        stored_links(vec![pin.cid])
+                    }
+                    Some(_) => continue,
+                    None => break,
+                },
+            };
+            links.iter().for_each(|cid| _ = suspects.remove(cid.hash()));
+            walk.descend(links).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The error names no CID, since the caller need not know the ones below the root.
+fn refuse_any(suspects: &Suspects) -> Result<()> {
+    if suspects.is_empty() {
+        return Ok(());
+    }
+    Err(Error::forbidden("this links to content that belongs to a private folder: upload that content too, or ask its owner for a link"))
+}

@@ -1,0 +1,34 @@
+//! Whether this board has collected the [content that was private](pinfold_state::private_garbage). Until
+//! then it serves only what is on its public list, even if it shares everything. All calls block.
+
+use super::PublicNetwork;
+use pinfold_base::json_file::{JsonFile, JsonLayout};
+use pinfold_base::Result;
+use pinfold_state::private_garbage::last_private_garbage;
+use std::path::PathBuf;
+
+impl PublicNetwork {
+    fn collected_file(&self) -> PathBuf {
+        self.local.settings.drained_file.with_file_name("collected.json")
+    }
+
+    fn collected(&self) -> Result<u64> {
+        Ok(JsonFile::read(&self.collected_file())?.intact().unwrap_or(0))
+    }
+
+    pub fn has_collected_private(&self) -> Result<bool> {
+        Ok(last_private_garbage(&self.local.tree())? == Some(self.collected()?))
+    }
+
+    /// Records that the private garbage up to this log index is gone.
+    pub(crate) fn note_collected(&self, index: u64) -> Result<()> {
+        if self.collected() == Ok(index) {
+            return Ok(());
+        }
+        JsonLayout::Compact.write(&self.collected_file(), &index)?;
+        if let Ok(node) = self.public_node() {
+            node.stale.notify();
+        }
+        Ok(())
+    }
+}

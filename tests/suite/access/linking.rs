@@ -1,0 +1,179 @@
+//! Knowing the CID of a private file does not help to read it, publish it, or learn that it exists.
+
+use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::http::{multipart, send};
+use crate::support::logins::{opened, Login};
+use cid::multibase::Base;
+use cid::{Cid, Hash};
+use pinfold_ipfs::car;
+use pinfold_ipfs::unixfs::hash::{self, DAG_PB, IDENTITY, RAW};
+use pinfold_ipfs::unixfs::node::{DataType, PbLink, PbNode, UnixFs};
+use serde_json::json;
+
+const SECRET: &str = "dear diary";
+const REFUSAL: &str = "belongs to a private folder";
+
+type Block = (Cid, Vec<u8>);
+
+/// A folder with the one entry `f`.
+fn folder_with(cid: Cid) -> Block {
+    let links = vec![PbLink { cid, name: "f".into(), size: 0 }];
+    let block = PbNode { links, data: Some(UnixFs::new(DataType::Directory).encode().into()) }.encode();
+    (hash::cid_of(1, DAG_PB, &block), block)
+}
+
+pub(crate) fn inline_folder_with(cid: Cid) -> Cid {
+    Cid::new_v1(DAG_PB, Hash::wrap(IDENTITY, &folder_with(cid).1).expect("a short block"))
+}
+
+fn archive(blocks: &[&Block]) -> Vec<u8> {
+    let sections = blocks.iter().flat_map(|(cid, data)| [car::section_head(cid, data.len()), data.clone()]);
+    [car::header(&[blocks[0].0])].into_iter().chain(sections).flatten().collect()
+}
+
+fn upload(peer: &Peer, login: &Login, path: &str, content: &[u8]) -> String {
+    let part = vec![("Content-Disposition".to_owned(), "form-data; name=file; filename=f".to_owned())];
+    let (kind, form) = multipart(&[(part, content.to_vec())]);
+    let to = if path.starts_with("/api") { peer.proxy() } else { peer.rest() };
+    send(to, "POST", path, &login.clone().with("Content-Type", &kind).0, Some(&form))
+        .expect("an answer")
+        .text()
+}
+
+/// Puts a file where only the board sees it.
+fn hide_file(peer: &Peer) -> Block {
+    peer.does(&["mkdir", "own"]);
+    Login::default().json(peer, "PATCH /files/own", r#"{"access":{"others":"none"}}"#);
+    (
+        peer.add_bytes("diary", SECRET, &["--cid-version=1", "--into", "own"]).parse().expect("a CID"),
+        SECRET.into(),
+    )
+}
+
+#[test]
+fn a_block_that_links_to_a_private_file_is_not_read_stored_or_pinned() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let ((diary, _), admin) = (hide_file(peer), peer.add_user("boss", &[]));
+    let (inline, folder) = (inline_folder_with(diary), folder_with(diary));
+    assert_eq!(peer.does(&["cat", &format!("{inline}/f")]), SECRET);
+    let spellings = [
+        format!("{inline}/f"),
+        format!("{}/f/f", inline_folder_with(inline)),
+        Cid::new_v1(DAG_PB, *diary.hash()).to_string(),
+        format!("{}/f", inline.to_string_of_base(Base::Base32PadLower).unwrap()),
+    ];
+    for path in spellings {
+        for (api, request) in [
+            (peer.rest(), "GET /ipfs/"),
+            (peer.gateway(), "GET /ipfs/"),
+            (peer.proxy(), "POST /api/v0/cat?arg="),
+        ] {
+            assert_eq!(admin.status(api, &format!("{request}{path}")), 403, "{request}{path}");
+        }
+    }
+    for (path, content) in [
+        ("/api/v0/block/put", folder.1.clone()),
+        ("/api/v0/dag/put", json!({ "f": { "/": diary.to_string() } }).to_string().into()),
+        ("/api/v0/dag/import?pin-roots=false", archive(&[&folder])),
+        ("/add?format=car&no-pin=true&stream-channels=false", archive(&[&folder])),
+    ] {
+        let answer = upload(peer, &admin, path, &content);
+        assert!(answer.contains(REFUSAL), "{path}: {answer}");
+    }
+    assert_eq!(
+        admin.status(peer.proxy(), &format!("POST /api/v0/block/stat?offline=true&arg={}", folder.0)),
+        500
+    );
+
+    let outer = folder_with(folder.0);
+    upload(peer, &Login::default(), "/api/v0/dag/import?pin-roots=false", &archive(&[&outer, &folder]));
+    for root in [inline, outer.0] {
+        assert_eq!(admin.status(peer.rest(), &format!("POST /pins/{root}")), 403);
+        assert!(admin.ask(peer, "POST /pins", &root.to_string()).1.contains(REFUSAL));
+        assert_ne!(
+            admin.status(peer.proxy(), &format!("POST /api/v0/files/cp?arg=/ipfs/{root}&arg=/copy")),
+            200
+        );
+    }
+    // A pin that exists keeps working, and so does what is in it.
+    peer.does(&["pin", "add", "--wait", &outer.0.to_string()]);
+    for root in [outer.0, folder.0] {
+        assert_eq!(admin.status(peer.rest(), &format!("POST /pins/{root}")), 200);
+    }
+}
+
+#[test]
+fn whoever_uploads_the_same_bytes_may_link_to_them() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let diary = hide_file(peer);
+    let folder = folder_with(diary.0);
+    peer.add_user("boss", &[]);
+    let ways = [
+        vec![("/api/v0/dag/import?pin-roots=false", archive(&[&folder, &diary]))],
+        vec![
+            ("/api/v0/block/put", diary.1.clone()),
+            ("/api/v0/block/put?cid-codec=dag-pb", folder.1.clone()),
+        ],
+        vec![("/api/v0/add?pin=false&cid-version=1", diary.1.clone())],
+    ];
+    for (n, requests) in ways.into_iter().enumerate() {
+        let admin = Login::named(peer, &[&format!("script{n}")]);
+        for (path, content) in requests {
+            assert!(!upload(peer, &admin, path, &content).contains(REFUSAL), "{path}");
+        }
+        admin.json(peer, &format!("POST /pins/{}", folder.0), "");
+        assert_eq!(admin.ask(peer, &format!("GET /ipfs/{}/f", folder.0), "").1, SECRET);
+        admin.json(peer, &format!("DELETE /pins/{}", folder.0), "");
+    }
+}
+
+#[test]
+fn without_a_login_private_content_is_like_unknown_content() {
+    for no_fetch in [false, true] {
+        let cluster = Cluster::with(1, |_, config| {
+            config["api"]["gateway"]["no_fetch"] = json!(no_fetch);
+            config["api"]["gateway"]["retrieval_timeout"] = json!("100ms");
+        });
+        let peer = &cluster.peers[0];
+        let cids = [hide_file(peer).0, cid_of(1).parse().unwrap()];
+        assert_eq!(cids.map(|cid| cid.codec()), [RAW; 2]);
+        for (api, path) in [
+            (peer.rest(), "/health?x=CID"),
+            (peer.gateway(), "/ipfs/CID"),
+            (peer.gateway(), "/ipfs/INLINE/f"),
+        ] {
+            let [private, unknown] = cids.map(|cid| {
+                let (inline, cid) = (inline_folder_with(cid).to_string(), cid.to_string());
+                let answer = send(
+                    api,
+                    "GET",
+                    &path.replace("CID", &cid).replace("INLINE", &inline),
+                    &Login::remote().0,
+                    None,
+                )
+                .unwrap();
+                (answer.status, answer.text().replace(&inline, "").replace(&cid, ""))
+            });
+            assert!(private == unknown && private.0 != 401, "{path}: {private:?}, {unknown:?}");
+        }
+    }
+}
+
+#[test]
+fn a_replaced_upload_of_a_restricted_folder_outlasts_removed_and_stays_hidden() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let (old, admin) = (hide_file(peer).0.to_string(), peer.add_user("boss", &[]));
+    assert_eq!(
+        Login::default()
+            .status(peer.proxy(), &format!("POST /api/v0/pin/update?arg={old}&arg={}", cid_of(1))),
+        200
+    );
+    peer.does(&["removed", "--empty"]);
+    peer.does(&["ipfs", "gc"]);
+    assert_eq!(peer.does(&["cat", &old]), SECRET);
+    assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{old}")), 403);
+    assert!(peer.lines("/allocations?tree=true").iter().all(|pin| pin["cid"] != old));
+}
