@@ -226,7 +226,7 @@ _pinfold_at() {
         flags='--board --at --keep -k --take-over --same-disk --now --wait -w --off --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'restore')
         arguments='folder'
-        flags='--accounts --dry-run --no-accounts --only --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--accounts --dry-run --no-accounts --only --discard --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'notify')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'completion')

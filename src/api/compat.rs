@@ -21,6 +21,7 @@ pub(crate) fn drop_unknown_problems(overview: &mut Overview, headers: &HeaderMap
                     | ProblemKind::Ungrouped
                     | ProblemKind::Votes
                     | ProblemKind::Leftovers
+                    | ProblemKind::Restore
                     | ProblemKind::Opening
                     | ProblemKind::Backup
                     | ProblemKind::Power

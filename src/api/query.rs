@@ -54,6 +54,7 @@ impl Query {
             min_boards: 0,
             spares_entries: false,
             is_from_service: false,
+            accepts_fewer: false,
             shard_size,
             user_allocations,
             expire_at,

@@ -1,11 +1,10 @@
 //! Reads a backup of any release from a folder or a stream, for `restore` and `backup --verify`.
 
-use super::audit;
 use super::list::PinList;
 use super::manifest::{read_json, sha256, BackupPart, ContentCoverage, Manifest};
 use super::pack::{self, is_pack, Pack};
 use super::source::{ArchiveFile, BackupBlocks, PastBadSectors};
-use super::STANDARD_STREAM;
+use super::{audit, STANDARD_STREAM};
 use crate::archives::lock::FolderLock;
 use crate::archives::store::{ArchiveId, ArchiveStore};
 use crate::archives::{names_in, pin_files, ArchiveName, FOLDER};
@@ -121,7 +120,7 @@ fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBac
         saved.lone_list = Some(list);
     }
     visitor.begin(&saved)?;
-    if !reads_content {
+    if !visitor.reads_content() {
         return Ok(saved);
     }
     let has_shared = names.iter().any(|name| ArchiveId::of(name).is_some() || pin_files::is_pin_file(name));

@@ -11,6 +11,8 @@ pub struct LocatedRecord {
     /// For an entry in Removed, its former path.
     pub path: String,
     pub is_removed: bool,
+    /// The entry or its ancestor at the top level, or directly in Removed.
+    pub top: EntryId,
 }
 
 /// Folders come before their contents.
@@ -34,6 +36,7 @@ pub fn records(list: &File) -> impl Iterator<Item = Result<LocatedRecord>> + '_ 
         if entry.is_folder() && record.folder != 0 {
             open.push((entry.id, path.clone(), is_removed));
         }
-        Ok(LocatedRecord { record, path, is_removed })
+        let top = open.first().map_or(entry.id, |(id, ..)| *id);
+        Ok(LocatedRecord { record, path, is_removed, top })
     })
 }

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `scope` | which pins and entries are wanted |
+//! | `start` | beginning, or continuing an earlier run |
 //! | `sending` | pins, with the intact blocks of their archives |
 //! | `stored` | putting those archives together from a folder's blocks |
 //! | `tree` | files and folders |
@@ -20,23 +21,23 @@ mod copies;
 mod preview;
 mod scope;
 mod sending;
+mod start;
 mod stored;
 mod tree;
 
 use super::archives::store::ArchiveStore;
 use crate::checked::VerifiedSource;
-use crate::compat;
 use crate::damage::DamageReport;
-use crate::inventory;
 use crate::list::{key, PinList};
 use crate::manifest::{BackupPart, Manifest};
 use crate::reading::{self, BackupVisitor, SavedBackup};
 use crate::reports::RestoreReport;
 use crate::retention::{most_complete, BackupOwner};
 use crate::source::BackupBlocks;
-use crate::{tell_left_out, STANDARD_STREAM};
+use crate::{compat, inventory, tell_left_out, STANDARD_STREAM};
 use accounts::AccountPolicy;
 use cid::Cid;
+use hyper::Method;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::path::TreePath;
@@ -45,10 +46,9 @@ use pinfold_base::text::counted;
 use pinfold_base::types::JobProgress;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::form::body_from;
-use pinfold_client::older_boards;
 use pinfold_client::output::{Encoding, Output};
 use pinfold_client::progress::{Progress, Unit};
-use pinfold_client::{Client, MAX_ANSWER};
+use pinfold_client::{older_boards, Client, MAX_ANSWER};
 use pinfold_cluster::RefusedLine;
 use pinfold_files::{TreeReport, TreeRules};
 use pinfold_state::PinMode;
@@ -74,6 +74,10 @@ impl RestoreReport {
         self.pins.refused + self.without_content + self.short_of_copies == 0 && self.missing.is_empty()
     }
 
+    fn note_short(&mut self, pins: u64) {
+        self.notes.extend((pins > 0).then(|| format!("warning: too few boards have room for all copies of {}; the others are made when a board joins", counted(pins, "pin"))));
+    }
+
     fn tell_notes(&self) -> io::Result<()> {
         self.notes.iter().try_for_each(|note| writeln!(io::stderr(), "{}", plain(note)))?;
         self.missing.iter().try_for_each(|missing| writeln!(io::stderr(), "not restored: {}", plain(missing)))
@@ -86,7 +90,11 @@ struct Restorer<'a> {
     rules: RestoreRules,
     scope: RestoreScope,
     findings: DamageReport,
-    is_dry_run: bool,
+    client: &'a Client,
+    options: &'a RestoreOptions,
+    /// Whether the board knows restores with claims, and can plan one.
+    has_plans: bool,
+    has_started: bool,
 }
 
 /// Runs `restore`.
@@ -108,24 +116,24 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         rules: RestoreRules { provisional: true, partial: !is_older_board, ..RestoreRules::default() },
         scope,
         findings: DamageReport::default(),
-        is_dry_run: options.dry_run,
+        client,
+        options,
+        has_plans: older_boards::older(client, older_boards::RESTORE_CLAIMS).is_none(),
+        has_started: false,
     };
     let saved = reading::read(&options.from, &mut restoring)?;
+    let permission = restoring.permission;
     let rules = TreeRules {
         dry_run: options.dry_run,
-        unmark: !permission.is_granted,
-        cluster: saved
-            .manifest
-            .as_ref()
-            .map(|manifest| manifest.snapshot.cluster.clone())
-            .unwrap_or_default(),
-        ancestors: saved.manifest.iter().flat_map(|manifest| manifest.snapshot.ancestors.clone()).collect(),
+        unmark: !permission.restores_marks(),
         no_accounts: options.no_accounts,
         homes: std::mem::take(&mut restoring.scope.homes),
+        ..start::origin_of(Some(&saved))
     };
     if options.dry_run {
         drop(restoring.sender);
-        return preview::run(client, out, &saved, &restoring.scope, permission, &rules);
+        let pin_rules = restoring.has_plans.then_some(restoring.rules);
+        return preview::run(client, out, &saved, &restoring.scope, permission, (&rules, pin_rules));
     }
     restoring.send_the_rest(&saved)?;
     let Restorer { sender, scope, findings, rules: pin_rules, .. } = restoring;
@@ -135,7 +143,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     report.add_pins(&saved, &scope, &findings, &sent)?;
     let mut merged = match is_older_board {
         true => saved.tree().map(|file| compat::restore::merge_tree(client, file, &rules)).transpose()?,
-        false => tree::merge(client, &saved, &scope, &findings, &rules)?,
+        false => tree::merge(client, &saved, &scope, &|entry| findings.content(entry), &rules)?,
     };
     // A pin that existed only for the cluster's own files ends with them, possibly just before the restored
     // entries claim it. So if entries were skipped, pin again and repeat the merge.
@@ -143,7 +151,10 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     if let Some(first) = merged.as_mut().filter(|first| first.skipped > 0 && !is_older_board) {
         has_repinned = pin_again(client, &saved, &scope, pin_rules, &sent)?;
         if has_repinned {
-            first.add_repetition(tree::merge(client, &saved, &scope, &findings, &rules)?.unwrap_or_default());
+            first.add_repetition(
+                tree::merge(client, &saved, &scope, &|entry| findings.content(entry), &rules)?
+                    .unwrap_or_default(),
+            );
         }
     }
     let mut folders = Vec::new();
@@ -160,8 +171,8 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         compat::restore::convert_names(client, lines, &mut report.entries, &mut report.notes)?;
     }
     permission.restore(client, &saved, sent.total.unmarked, &folders, &mut report)?;
-    if !is_older_board && has_requests(&saved) {
-        let finished = tree::finish(client, &saved, &scope)?;
+    if !is_older_board && has_requests(&saved) || pin_rules.restore.is_some() {
+        let finished = tree::finish(client, &saved, &scope, pin_rules.restore)?;
         report.entries += finished.converted;
         // Released pins count as unchanged: the cluster already had their files under other pins.
         let needless = finished.released.iter().filter(|pin| findings.is_whole(&pin.0)).count() as u64;
@@ -169,6 +180,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         report.pins.added -= needless;
         report.pins.unchanged += needless;
     }
+    tree::take_out_of_removed(client, &scope, &mut report)?;
     if saved.list.count() == 0 {
         writeln!(io::stderr(), "there is no pin in the backup")?;
     } else if out.encoding == Encoding::Text {
@@ -199,6 +211,19 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         out.json(&json!(report))?;
     }
     report.is_complete().then_some(()).ok_or(Failure::Found)
+}
+
+/// Runs `restore --discard`.
+pub fn discard(client: &Client, out: &mut Output) -> Outcome {
+    older_boards::require(client, older_boards::RESTORE_CLAIMS)?;
+    let answer = client.call(&Method::DELETE, "/restore")?.unwrap_or_default();
+    match out.encoding {
+        Encoding::Json => out.json(&answer),
+        Encoding::Text => out.text(&format!(
+            "discarded {}\n",
+            counted(answer["discarded"].as_u64().unwrap_or(0), "unfinished restore")
+        )),
+    }
 }
 
 /// A folder's newest backup may be of the cluster that has replaced the lost one, or of a run that failed.
@@ -239,21 +264,27 @@ impl BackupVisitor for Restorer<'_> {
                 quoted(list)
             )))));
         }
-        let (marks, requests) = (self.permission.is_granted, has_requests(saved));
+        self.scope.read(saved, self.permission.restores_links())?;
+        self.start(Some(saved))?;
+        let (marks, requests) = (self.permission.restores_marks(), has_requests(saved));
         self.rules = RestoreRules { provisional: false, marks, requests, ..self.rules };
-        Ok(self.scope.read(saved, self.permission.restores_links())?)
+        Ok(())
     }
 
     fn reads_content(&self) -> bool {
-        !self.is_dry_run
+        !self.options.dry_run || self.scope.has_plain_pins && self.options.from != STANDARD_STREAM
     }
 
     fn shared_archives(&mut self, list: &PinList, store: &mut ArchiveStore) -> Outcome {
-        self.send_stored(list, store)
+        if self.options.dry_run {
+            self.measure_stored(list, store)
+        } else {
+            self.send_stored(list, store)
+        }
     }
 
     fn wants(&self, cid: &Cid) -> bool {
-        !self.is_dry_run && self.scope.wants(cid) && !self.findings.is_whole(cid)
+        !self.options.dry_run && self.scope.wants(cid) && !self.findings.is_whole(cid)
     }
 
     fn archive(
@@ -271,6 +302,7 @@ impl BackupVisitor for Restorer<'_> {
                 return Err(Failure::argument("parsing --only", why));
             }
         };
+        self.start(None)?;
         let mut archive = match self.scope.parts(&cid) {
             Some(files) => VerifiedSource::only(files, cid, archive),
             None => VerifiedSource::of(cid, archive),
@@ -330,6 +362,7 @@ impl RestoreReport {
         self.pins.added = sent.total.added;
         self.pins.changed = sent.total.changed;
         self.pins.unchanged = sent.total.unchanged;
+        self.note_short(sent.total.short);
         self.notes.extend(
             (scope.expired > 0).then(|| format!("skipped {}", counted(scope.expired, "expired pin"))),
         );

@@ -21,6 +21,8 @@ pub const ROLES: Release = (0, 13);
 pub const MERGE: Release = (0, 14);
 /// The first release that lists and removes the pins that were never fetched.
 pub const UNFETCHED: Release = (0, 24);
+/// Restores with claims of their own, and previews that place the pins.
+pub const RESTORE_CLAIMS: Release = (0, 25);
 
 /// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
 /// never count as older.

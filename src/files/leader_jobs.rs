@@ -62,7 +62,7 @@ impl LeaderJob {
             LeaderJob::SplitPins { seen } => Box::pin(files.settle_bundles(seen)).await,
             LeaderJob::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
             LeaderJob::ConvertLinks => Box::pin(files.convert_links()).await,
-            LeaderJob::Expire(ages) => Box::pin(files.expire(ages)).await,
+            LeaderJob::Expire(ages) => files.expire_restores().await.and(Box::pin(files.expire(ages)).await),
             LeaderJob::MakeRoom(ages, pressure) => Box::pin(files.make_room(ages, pressure)).await,
             LeaderJob::DropAbandoned(seen) => files.drop_abandoned(seen).await,
         }
@@ -91,7 +91,7 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
         (LeaderJob::DropAbandoned(Vec::new()), ABANDONED_AFTER),
     ];
     let upkeep = |(job, pause)| LeaderWorker {
-        files: service.view(Principal::board()),
+        files: Files { is_background: true, ..service.view(Principal::board()) },
         job,
         pause,
         is_failing: false,

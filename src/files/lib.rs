@@ -41,7 +41,9 @@ mod thumbnails;
 pub mod uploads;
 
 pub(crate) use dag::{entry_of, folder_body};
-pub use import::{ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry, TreeReport, TreeRules};
+pub use import::{
+    ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry, TreeReport, TreeRules, RESTORE_KEPT_FOR,
+};
 pub use links::to_files::LinkOptions;
 pub(crate) use links::to_pins::link_to_pin;
 pub use links::visitors::{DropBox, LinkAccess, SharedEntry};
@@ -93,6 +95,8 @@ pub struct Files {
     moves: Arc<OnceLock<Result<MoveHistory>>>,
     /// A common timestamp for all changes, so that they count as one.
     fixed_time: Option<i64>,
+    /// Whether one of the leader's jobs is acting, and not a request.
+    is_background: bool,
 }
 
 /// The file tree and its uploads. [`FileService::view`] gives it to one caller.
@@ -154,6 +158,7 @@ impl FileService {
             principal: Arc::new(principal),
             moves: Arc::default(),
             fixed_time: None,
+            is_background: false,
         }
     }
 }
@@ -281,7 +286,9 @@ impl Files {
         if ops.is_empty() {
             return Ok(());
         }
-        pinfold_base::interruption::count_commit()?;
+        if !self.is_background {
+            pinfold_base::interruption::count_commit()?;
+        }
         if self.principal.is_append_only() {
             ops.insert(0, Op::Protect);
         }

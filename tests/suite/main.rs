@@ -198,10 +198,13 @@ mod backups {
     mod backup_status;
     mod restore;
     mod restore_accounts;
+    mod restore_claims;
     mod restore_damage;
     mod restore_merge;
+    mod restore_places;
     mod restore_race;
     mod restore_releases;
+    mod restore_rights;
     pub(crate) mod scheduled_backups;
 }
 

@@ -2,8 +2,8 @@
 
 import { changeAlerts } from "./alerts.js";
 import { backUpNow } from "./backups.js";
-import { at, button, make, renewLines } from "./common.js";
-import { attempt, sentence } from "./controls.js";
+import { ask, at, button, make, renewLines } from "./common.js";
+import { agreed, attempt, sentence } from "./controls.js";
 import { revealLostFiles } from "./damage.js";
 import { reviewLeftovers } from "./leftovers.js";
 import { named } from "./names.js";
@@ -45,6 +45,7 @@ function remedies({ concern, peer, unfetched }, { replace, remove }) {
     case "unfetched": return fetchRemedies(unfetched);
     case "backup": return [["Back up now", () => attempt(backUpNow)], ["Change the schedule", () => attempt(changeSchedule)]];
     case "leftovers": return [["Review …", reviewLeftovers]];
+    case "restore": return [["Discard the restore …", () => attempt(discardRestores)]];
     case "logins": return [["Open People", () => location.assign("#/people")]];
     case "undelivered": return [["Change the alerts", changeAlerts]];
     case "name": return [["Change the name", press("change-address")]];
@@ -67,4 +68,9 @@ export function showProblems({ leader, attention, content }, actions) {
     const buttons = offers && problem.mayAct ? offers.map(([label, run]) => button(label, run, { className: "changes" })) : [];
     return make("li", { className: "row" }, text, ...buttons);
   });
+}
+
+async function discardRestores() {
+  const effect = "The files that are back stay. The rest has to be read from the backup again, and a restore that is still running stops.";
+  if (await agreed(["Discard the unfinished restore?"], "Discard", effect)) await ask("restore", "DELETE");
 }

@@ -5,7 +5,7 @@ use super::content::{labelled, CAR};
 use super::removed::objects;
 use super::{answer, as_json, switch, Rest, RestCall};
 use crate::http::recheck::while_readable;
-use crate::http::stream::{written, OnSuccess};
+use crate::http::stream::{ndjson, written, OnSuccess};
 use crate::http::{streamed, Response};
 use crate::query::decode_cid;
 use crate::serving::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
@@ -15,6 +15,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{ListEntry, PinListReader};
 use pinfold_cluster::backup::{ExtraLine, PinRules, SavedAccounts, MAX_BLOCKS};
+use pinfold_state::tree::RestoreId;
 use serde::de::DeserializeOwned;
 
 /// Largest body with accounts. A cluster at all its limits has a few megabytes of them.
@@ -48,14 +49,28 @@ impl Rest {
         answer(&self.cluster.backups().pasts(&call.principal, pins).await?)
     }
 
+    pub(super) async fn begin_restore(&self, mut call: RestCall) -> Result<Response> {
+        let id = restore_id(&call)?.ok_or_else(|| Error::invalid("name the restore with restore=NUMBER"))?;
+        let rules = super::form(&mut call, r#"{"cluster":"…"}"#).await?;
+        ndjson(
+            self.cluster.backups().begin_restore(call.principal, id, &rules).await?,
+            OnSuccess::EmptyTrailer,
+        )
+        .await
+    }
+
+    pub(super) async fn plan_restore(&self, call: RestCall) -> Result<Response> {
+        let rules = pin_rules(&call)?;
+        let lines = objects(call.body).map(|line| parsed(&line?)).boxed();
+        answer(&self.cluster.backups().plan_pins(call.principal, lines, rules).await?)
+    }
+
+    pub(super) async fn discard_restores(&self, call: &RestCall) -> Result<Response> {
+        answer(&serde_json::json!({ "discarded": self.editing(call).await?.discard_restores().await? }))
+    }
+
     pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {
-        let rules = PinRules {
-            options: call.query.pin_options()?,
-            provisional: switch(&call, "provisional")?,
-            public: switch(&call, "marks")?,
-            requests: switch(&call, "requests")?,
-            partial: switch(&call, "partial")?,
-        };
+        let rules = pin_rules(&call)?;
         let parts = upload(&call.headers, call.body)?;
         answer(&self.cluster.backups().restore_pins(call.principal, parts, rules).await?)
     }
@@ -69,9 +84,9 @@ impl Rest {
 
     pub(super) async fn finish_restore(&self, call: RestCall) -> Result<Response> {
         self.editing(&call).await?;
-        let has_versions = switch(&call, "versions")?;
+        let (has_versions, restore) = (switch(&call, "versions")?, restore_id(&call)?);
         let pins = objects(call.body).map(|line| parsed(&line?)).boxed();
-        answer(&self.cluster.backups().finish_restore(call.principal, pins, has_versions).await?)
+        answer(&self.cluster.backups().finish_restore(call.principal, pins, has_versions, restore).await?)
     }
 
     pub(super) async fn restore_linked(&self, call: RestCall) -> Result<Response> {
@@ -122,4 +137,23 @@ fn extra(entry: ListEntry) -> Result<ExtraLine> {
         _ => None,
     };
     parsed.ok_or_else(|| Error::invalid(format!("line {} is not an entry of a backup", entry.line())))
+}
+
+fn restore_id(call: &RestCall) -> Result<Option<RestoreId>> {
+    call.query
+        .get("restore")
+        .map(str::parse)
+        .transpose()
+        .map_err(|_| Error::invalid("restore must be a number"))
+}
+
+fn pin_rules(call: &RestCall) -> Result<PinRules> {
+    Ok(PinRules {
+        options: call.query.pin_options()?,
+        provisional: switch(call, "provisional")?,
+        public: switch(call, "marks")?,
+        requests: switch(call, "requests")?,
+        partial: switch(call, "partial")?,
+        restore: restore_id(call)?,
+    })
 }

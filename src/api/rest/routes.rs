@@ -193,6 +193,12 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.backup_blocks(call).await;
         POST "/backup/unfetched" Reader Pinfold Holders "For `pinfold backup`: takes a JSON array of up to 512 pinned CIDs, and says of each whether its content was `never_fetched`, `never_on_these_boards`, or `unknown`.",
             |api, call| api.backup_unfetched(call).await;
+        POST "/restore/begin" Owner Pinfold Holders "For `pinfold restore`: starts or continues the restore `restore=NUMBER`.",
+            |api, call| api.begin_restore(call).await;
+        POST "/restore/plan" Owner Pinfold Holders "For `pinfold restore --dry-run`: which pins would be refused, or get fewer copies.",
+            |api, call| api.plan_restore(call).await;
+        DELETE "/restore" Owner Pinfold Holders "Gives up the content that unfinished restores have not put in place.",
+            |api, call| api.discard_restores(&call).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;
         POST "/restore/tree" Owner Pinfold Holders "For `pinfold restore`: merges files and folders into the tree, and lists what that changes.",

@@ -1,14 +1,12 @@
 //! Restores users, tokens, keys, links and public marks, where that is allowed.
 
-use super::RestoreOptions;
-use super::{post_file, RestoreReport};
+use super::{post_file, RestoreOptions, RestoreReport};
 use crate::reading::SavedBackup;
 use hyper::Method;
 use pinfold_base::error::Error;
 use pinfold_base::text::counted;
 use pinfold_client::failure::{Failure, Outcome};
-use pinfold_client::Client;
-use pinfold_client::{job, older_boards};
+use pinfold_client::{job, older_boards, Client};
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};
 use pinfold_files::TreeReport;
 use pinfold_state::tree::EntryId;
@@ -26,6 +24,8 @@ pub struct AccountPolicy {
     /// The command has the folder's socket, without which no secret is sent.
     is_on_board: bool,
     is_declined: bool,
+    /// The backup is of this cluster, so the links and marks that it lacks were ended on purpose.
+    pub is_own: bool,
 }
 
 impl AccountPolicy {
@@ -58,7 +58,12 @@ impl AccountPolicy {
             is_granted: options.accounts || has_no_users && !is_declined,
             is_on_board,
             is_declined,
+            is_own: false,
         })
+    }
+
+    pub fn restores_marks(self) -> bool {
+        self.is_granted && !self.is_own
     }
 
     pub fn restores_links(self) -> bool {
@@ -75,7 +80,7 @@ impl AccountPolicy {
         if !self.restores_links() {
             return self.restore(client, saved, 0, &[], report).map(|()| Vec::new());
         }
-        let found = post(client, &accounts_of(saved, &[]), false)?;
+        let found = post(client, &accounts_of(saved, self.is_own, &[]), false)?;
         report.notes.extend(found.notes);
         Ok(found.missing)
     }
@@ -98,15 +103,20 @@ impl AccountPolicy {
         {
             older_boards::require(client, older_boards::ROLES)?;
         }
-        let accounts = accounts_of(saved, folders);
+        let accounts = accounts_of(saved, self.is_own, folders);
         let mut withheld = Vec::from_iter(
             (unmarked > 0).then(|| format!("the public marks of {}", counted(unmarked, "pin"))),
         );
+        if self.is_own {
+            report
+                .notes
+                .extend(withheld.pop().map(|marks| format!("{marks} have ended here since, and stay ended")));
+        }
         let has_any = accounts.sharing != SavedSharing::default() || !accounts.secrets.vault.is_empty();
         if has_any && !self.is_on_board {
             withheld.push("users, tokens, keys, links and public marks".to_owned());
         } else if has_any {
-            if let Some(entries) = saved.entries.as_ref().filter(|_| self.is_granted) {
+            if let Some(entries) = saved.entries.as_ref().filter(|_| self.restores_marks()) {
                 let skipped = post_file::<TreeReport>(client, "/restore/links", entries)?.skipped;
                 report
                     .missing
@@ -126,7 +136,7 @@ impl AccountPolicy {
     }
 }
 
-fn accounts_of(saved: &SavedBackup, folders: &[(EntryId, EntryId)]) -> SavedAccounts {
+fn accounts_of(saved: &SavedBackup, is_own: bool, folders: &[(EntryId, EntryId)]) -> SavedAccounts {
     let mut secrets = saved.secrets.clone().unwrap_or_default();
     for scope in secrets.roster.rights.grants.values_mut().filter_map(|grant| grant.scope.as_mut()) {
         scope.folder =
@@ -134,7 +144,7 @@ fn accounts_of(saved: &SavedBackup, folders: &[(EntryId, EntryId)]) -> SavedAcco
     }
     let sharing =
         saved.manifest.as_ref().map(|manifest| manifest.snapshot.sharing.clone()).unwrap_or_default();
-    SavedAccounts { sharing, secrets, hides_files: job::reader().is_some() }
+    SavedAccounts { sharing, secrets, is_own, hides_files: job::reader().is_some() }
 }
 
 fn unless_refused<T>(answer: Outcome<T>) -> Outcome<Option<T>> {

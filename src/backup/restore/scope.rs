@@ -8,7 +8,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_cluster::backup::{ExtraLine, InterimPin};
-use pinfold_state::tree::{StoredCid, DERIVED_IDS};
+use pinfold_state::tree::{EntryId, StoredCid, DERIVED_IDS};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
 
@@ -32,6 +32,50 @@ pub struct RestoreScope {
     pub has_versions: bool,
     /// The owner and creation time of each private folder.
     pub homes: Vec<(String, i64)>,
+    /// Set if the wanted path is only in the backup's Removed.
+    pub removed: Option<RemovedMatch>,
+    /// Whether a wanted pin keeps no file.
+    pub has_plain_pins: bool,
+    /// For a preview: the sizes of those pins.
+    pub root_sizes: HashMap<u64, u64>,
+}
+
+/// The entry that last had a path.
+pub struct RemovedMatch {
+    pub id: EntryId,
+    /// The item of Removed that it is, or is in.
+    item: EntryId,
+    pub is_restricted: bool,
+}
+
+impl RemovedMatch {
+    /// `None` if the path is in the backup's tree, or nowhere.
+    fn find(saved: &SavedBackup, wanted: &TreePath) -> Result<Option<RemovedMatch>> {
+        let (mut found, mut is_restricted, mut is_remnant) = (None, false, false);
+        for located in saved.tree().into_iter().flat_map(records) {
+            let LocatedRecord { record, path, is_removed, top } = located?;
+            if let Some(origin) = &record.entry.origin {
+                (is_restricted, is_remnant) = (origin.access.is_some(), record.remnant.is_some());
+            }
+            if !is_remnant
+                && TreePath::parse(&path).is_ok_and(|path| path.is_within(wanted) && wanted.is_within(&path))
+            {
+                if !is_removed {
+                    return Ok(None);
+                }
+                found = Some(RemovedMatch { id: record.entry.id, item: top, is_restricted });
+            }
+        }
+        Ok(found)
+    }
+
+    pub fn forecast(&self) -> &'static str {
+        if self.is_restricted {
+            "the backup has it only in Removed, and it returns there, because it was restricted: its readers can take it out"
+        } else {
+            "the backup has it only in Removed; it returns there, and then to its folder"
+        }
+    }
 }
 
 #[derive(PartialEq, Eq)]
@@ -54,6 +98,7 @@ impl RestoreScope {
 
     /// Reads a backup. Pins that only links keep are wanted only `with_links`.
     pub fn read(&mut self, saved: &SavedBackup, with_links: bool) -> Result<()> {
+        self.removed = self.only.as_ref().map(|only| RemovedMatch::find(saved, only)).transpose()?.flatten();
         self.read_tree(saved)?;
         for line in saved.entries.iter().flat_map(lines).filter(|_| self.only.is_none()) {
             let extra = serde_json::from_slice(&line?)
@@ -73,6 +118,7 @@ impl RestoreScope {
             let has_expired = pin.is_plain && pin.has_expired(now) && self.only.is_none();
             self.has_versions |= pin.is_version && self.only.is_none();
             self.expired += u64::from(has_expired);
+            self.has_plain_pins |= self.only.is_none() && !self.needed.contains(&key);
             if has_expired || self.only.is_some() {
                 let is_wanted = self.needed.contains(&key) || has_expired && pin.has_requests;
                 self.unwanted.extend((!is_wanted).then_some(key));
@@ -120,11 +166,19 @@ impl RestoreScope {
     pub fn role(&self, located: &LocatedRecord) -> Relevance {
         let Some(only) = &self.only else { return Relevance::Wanted };
         match TreePath::parse(&located.path) {
-            _ if located.is_removed || located.path.is_empty() => Relevance::Unwanted,
+            _ if self.removed.as_ref().map_or(located.is_removed, |removed| removed.item != located.top)
+                || located.path.is_empty() =>
+            {
+                Relevance::Unwanted
+            }
             Ok(path) if path.is_within(only) => Relevance::Wanted,
             Ok(path) if only.is_within(&path) => Relevance::Ancestor,
             _ => Relevance::Unwanted,
         }
+    }
+
+    pub fn is_for_files(&self, cid: &Cid) -> bool {
+        self.needed.contains(&key(cid))
     }
 
     pub fn wants(&self, cid: &Cid) -> bool {

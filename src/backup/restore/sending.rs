@@ -11,6 +11,7 @@ use pinfold_client::form::MultipartWriter;
 use pinfold_client::progress::Progress;
 use pinfold_client::{Client, Query};
 use pinfold_cluster::backup::{FailedPin, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
+use pinfold_state::tree::RestoreId;
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read, Write as _};
 
@@ -28,6 +29,24 @@ pub struct RestoreRules {
     pub marks: bool,
     pub requests: bool,
     pub partial: bool,
+    pub restore: Option<RestoreId>,
+}
+
+impl RestoreRules {
+    pub fn query(self) -> Query {
+        let mut query = Query::default();
+        // As `pin add` does: an existing pin keeps the options that its line omits, but not its expiry.
+        query.add("expire-in", "");
+        query.switch("keep", true);
+        query.switch("provisional", self.provisional);
+        query.switch("marks", self.marks);
+        query.switch("requests", self.requests);
+        query.switch("partial", self.partial);
+        if let Some(id) = self.restore {
+            query.add("restore", &id.to_string());
+        }
+        query
+    }
 }
 
 struct QueuedPin {
@@ -130,14 +149,7 @@ impl<'a> PinSender<'a> {
     fn send(&mut self, rest: &mut dyn Read) -> Outcome {
         let pins = std::mem::take(&mut self.waiting);
         self.bytes = 0;
-        let mut query = Query::default();
-        // As `pin add` does: an existing pin keeps the options that its line omits, but not its expiry.
-        query.add("expire-in", "");
-        query.switch("keep", true);
-        query.switch("provisional", self.rules.provisional);
-        query.switch("marks", self.rules.marks);
-        query.switch("requests", self.rules.requests);
-        query.switch("partial", self.rules.partial);
+        let query = self.rules.query();
         let (mut form, upload) = MultipartWriter::start(self.progress.counter())?;
         let client = self.client;
         let answer = std::thread::scope(|scope| {
@@ -181,6 +193,7 @@ impl<'a> PinSender<'a> {
             sent.total.changed += report.changed;
             sent.total.unchanged += report.unchanged;
             sent.total.unmarked += report.unmarked;
+            sent.total.short += report.short;
         }
         Ok(())
     }

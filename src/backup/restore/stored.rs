@@ -98,6 +98,23 @@ impl Read for PinArchive<'_> {
 }
 
 impl Restorer<'_> {
+    /// Reads the sizes that the file tree does not have.
+    pub(super) fn measure_stored(&mut self, list: &PinList, store: &ArchiveStore) -> Outcome {
+        for pin in pins(&list.file) {
+            let Some(pin) =
+                Some(pin?).filter(|pin| pin.mode == PinMode::Recursive && !self.scope.is_for_files(&pin.cid))
+            else {
+                continue;
+            };
+            let root = store.index.find(&pin.cid.to_bytes())?.map_or(Ok(None), |block| store.read(block))?;
+            self.scope.root_sizes.extend(
+                root.and_then(|root| pinfold_ipfs::unixfs::size(&root.cid, &root.data).ok())
+                    .map(|size| (super::key(&pin.cid), size)),
+            );
+        }
+        Ok(())
+    }
+
     pub(super) fn send_stored(&mut self, list: &PinList, store: &ArchiveStore) -> Outcome {
         let entries = LazyCell::new(|| BundledEntries::of(&list.file, |_| true));
         let mut listed = pins(&list.file);

@@ -6,16 +6,17 @@ use crate::damage::DamageReport;
 use crate::reading::SavedBackup;
 use crate::records::records;
 use crate::reports::quotable;
+use hyper::Method;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::text::counted;
-use pinfold_client::failure::Outcome;
-use pinfold_client::job;
-use pinfold_client::Client;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::{job, Client};
 use pinfold_cluster::backup::FinishReport;
 use pinfold_files::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
+use pinfold_state::tree::{Entry, RestoreId};
 use serde::Serialize;
 
-fn line(value: &impl Serialize) -> Result<Vec<u8>> {
+pub fn line(value: &impl Serialize) -> Result<Vec<u8>> {
     serde_json::to_vec(value).map_err(|error| Error::internal(error.to_string()))
 }
 
@@ -23,7 +24,7 @@ pub fn merge(
     client: &Client,
     saved: &SavedBackup,
     scope: &RestoreScope,
-    findings: &DamageReport,
+    content_of: &dyn Fn(&Entry) -> SavedContent,
     rules: &TreeRules,
 ) -> Outcome<Option<TreeReport>> {
     let Some(file) = saved.tree() else { return Ok(None) };
@@ -33,10 +34,7 @@ pub fn merge(
             Err(error) => return Some(Err(error)),
         };
         let role = Some(scope.role(&located)).filter(|role| *role != Relevance::Unwanted)?;
-        let content = match rules.dry_run && saved.has_content() {
-            true => SavedContent::Whole,
-            false => findings.content(&located.record.entry),
-        };
+        let content = content_of(&located.record.entry);
         Some(line(&SavedEntry { record: located.record, content, is_ancestor: role == Relevance::Ancestor }))
     });
     let mut request = serde_json::json!(rules);
@@ -44,10 +42,36 @@ pub fn merge(
     post(client, "/restore/tree", [line(&request)].into_iter().chain(entries)).map(Some)
 }
 
-/// Releases the interim pins that no entry has taken over.
-pub fn finish(client: &Client, saved: &SavedBackup, scope: &RestoreScope) -> Outcome<FinishReport> {
+/// Ends the restore's claims or, if it has none, the interim pins that no entry has taken over.
+pub fn finish(
+    client: &Client,
+    saved: &SavedBackup,
+    scope: &RestoreScope,
+    restore: Option<RestoreId>,
+) -> Outcome<FinishReport> {
+    let path = format!("/restore/finish?versions={}", scope.has_versions && super::has_requests(saved));
+    if let Some(id) = restore {
+        return post(client, &format!("{path}&restore={id}"), std::iter::empty());
+    }
     let interim = scope.pins(&saved.list).filter_map(|pin| pin.map(|pin| scope.interim(&pin)).transpose());
-    post(client, &format!("/restore/finish?versions={}", scope.has_versions), interim.map(|pin| line(&pin?)))
+    post(client, &path, interim.map(|pin| line(&pin?)))
+}
+
+/// Puts back what was asked for by its path, and was in Removed when the backup was made. A restricted entry
+/// stays there for its readers, because more people may read its folder by now.
+pub fn take_out_of_removed(client: &Client, scope: &RestoreScope, report: &mut RestoreReport) -> Outcome {
+    let Some(removed) = &scope.removed else { return Ok(()) };
+    let answer = (!removed.is_restricted)
+        .then(|| client.call(&Method::POST, &format!("/removed/{:016x}", removed.id)));
+    report.notes.push(match answer {
+        None => removed.forecast().to_owned(),
+        Some(Err(Failure::Api(refusal))) if refusal.code == 404 => return Ok(()),
+        Some(answer) => format!(
+            "the backup has it only in Removed; it is back as {}",
+            answer?.unwrap_or_default()["path"]
+        ),
+    });
+    Ok(())
 }
 
 impl RestoreReport {

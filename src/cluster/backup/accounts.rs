@@ -10,7 +10,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_peer::accounts::fingerprint;
 use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
-use pinfold_state::tree::{EntryId, Lookup as _, StoredCid};
+use pinfold_state::tree::{EntryId, Lookup as _, RestoreLookup as _, StoredCid};
 use pinfold_state::{version, AddressChange, AlertSecret, ClusterName, Command, SharedAddress};
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,9 @@ pub struct SavedAccounts {
     /// The report is for an admin, who may not see every file, and so names none.
     #[serde(default)]
     pub hides_files: bool,
+    /// The backup is of this cluster, which has therefore ended the links and marks that it lacks.
+    #[serde(default)]
+    pub is_own: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -43,6 +46,10 @@ impl AccountsReport {
         } else {
             format!("{name:?}")
         }
+    }
+
+    pub(super) fn note_ended(&mut self, what: &str) {
+        self.notes.push(format!("{what} has ended here since, and stays ended"));
     }
 
     /// Like [`AccountsReport::check`], for a change whose error may name a file.
@@ -81,11 +88,11 @@ impl BackupService {
     pub async fn restore_accounts(&self, saved: &SavedAccounts, apply: bool) -> Result<AccountsReport> {
         self.local.check_writable()?;
         self.local.catch_up().await?;
-        let SavedAccounts { sharing, secrets, hides_files } = saved;
+        let SavedAccounts { sharing, secrets, hides_files, is_own } = saved;
         let mut report =
             AccountsReport { applied: apply, hides_files: *hides_files, ..AccountsReport::default() };
-        self.restore_links(&sharing.links, &secrets.addresses, &mut report).await?;
-        self.restore_marks(sharing, &mut report).await?;
+        self.restore_links(&sharing.links, &secrets.addresses, *is_own, &mut report).await?;
+        self.restore_marks(sharing, *is_own, &mut report).await?;
         self.restore_followed(&sharing.followed, &mut report).await?;
         self.restore_address(sharing, &mut report).await?;
         self.restore_alerts(secrets, &mut report).await?;
@@ -97,20 +104,29 @@ impl BackupService {
         Ok(report)
     }
 
-    async fn restore_marks(&self, sharing: &SavedSharing, report: &mut AccountsReport) -> Result<()> {
+    async fn restore_marks(
+        &self,
+        sharing: &SavedSharing,
+        is_own: bool,
+        report: &mut AccountsReport,
+    ) -> Result<()> {
         let publicity = self.local.publicity()?;
         for entry in &sharing.public {
             let what = format!("the public mark of {}", report.file(&entry.path));
             match self.restored_entry(entry)? {
+                Some(id) if publicity.entries.contains(&id) => {}
+                _ if is_own || self.local.tree().was_shared_again(entry.id)? => report.note_ended(&what),
                 None => report
                     .missing
                     .push(format!("{what}: that path is missing, or has different content here")),
-                Some(id) if publicity.entries.contains(&id) || !report.lacks(&what) => {}
+                Some(_) if !report.lacks(&what) => {}
                 Some(id) => {
-                    _ = report.check_shared(
+                    if report.check_shared(
                         &what,
                         self.network.change_publicity(PublicChange::MarkEntry(id, true)).await,
-                    )?
+                    )? {
+                        self.commit_linked(self.noting_shared(entry.id)).await?;
+                    }
                 }
             }
         }

@@ -5,7 +5,7 @@ use super::BackupService;
 use crate::Principal;
 use futures::{Stream, TryStreamExt as _};
 use pinfold_base::error::Result;
-use pinfold_state::tree::{Lookup as _, StoredCid};
+use pinfold_state::tree::{Lookup as _, RestoreId, StoredCid};
 use serde::{Deserialize, Serialize};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -27,12 +27,14 @@ pub struct InterimPin {
 }
 
 impl BackupService {
-    /// Ends the interim pins that are left. If the backup `has_versions` of names, turns those into files.
+    /// Ends the restore's claims, and the interim pins of a command or cluster before 0.25.
+    /// If the backup `has_versions` of names, turns those into files.
     pub async fn finish_restore(
         &self,
         by: Principal,
         mut interim: impl Stream<Item = Result<InterimPin>> + Unpin,
         has_versions: bool,
+        restore: Option<RestoreId>,
     ) -> Result<FinishReport> {
         by.check_admin("restore pins")?;
         let tree = self.local.tree();
@@ -47,6 +49,9 @@ impl BackupService {
                 self.pins.end_request(plain_pin(cid.0)).await?;
                 report.released.extend((!is_needed).then_some(cid));
             }
+        }
+        if let Some(id) = restore {
+            self.files.view(by.clone()).end_restore(id, true, &mut |cid| report.released.push(cid)).await?;
         }
         if has_versions && self.local.has_claims() {
             report.converted = self.files.view(by).convert_paths(true).await?;

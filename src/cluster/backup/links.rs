@@ -11,10 +11,10 @@ use pinfold_files::links::addresses::derived_proof;
 use pinfold_state::roster::addresses::{masks, xor, LinkProof};
 use pinfold_state::roster::RosterChange;
 use pinfold_state::tree::{
-    Entry, EntryId, EntrySetting, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Tree, TreeChange,
-    LINKED, REMOVED, ROOT,
+    Entry, EntryId, EntrySetting, Lookup as _, Node, NodePath, Op, OpBatch, RestoreLookup as _, RestoreStep,
+    StoredCid, Tree, TreeChange, LINKED, REMOVED, ROOT,
 };
-use pinfold_state::{links, Command, LinkChange, PinReader, ShareLink};
+use pinfold_state::{links, version, Command, LinkChange, PinReader, ShareLink};
 use std::collections::{BTreeMap, HashSet};
 
 pub(super) fn is_in_export(node_path: &NodePath) -> bool {
@@ -87,9 +87,16 @@ impl BackupService {
         let tree = self.local.tree();
         let mut batch = OpBatch::default();
         let mut folders = HashSet::from([LINKED]);
-        let mut skipped = 0;
+        let (mut skipped, mut has_ended) = (0, false);
         while let Some(extra) = extras.try_next().await? {
             let ExtraLine::Linked { folder, mut entry, terms, owns } = extra else { continue };
+            if folder == LINKED {
+                has_ended = tree.was_shared_again(entry.id)?
+                    && tree.node(entry.id)?.is_none_or(|link| link.folder != LINKED);
+            }
+            if has_ended {
+                continue;
+            }
             let mut has_pins = true;
             for cid in entry.pins() {
                 has_pins &= self.local.find(&cid)?.is_some();
@@ -104,11 +111,17 @@ impl BackupService {
                 find_origin(&tree, &mut entry)?;
                 let id = entry.id;
                 ops.push(Op::put(folder, *entry, true)?);
+                if folder == LINKED {
+                    ops.extend(self.noting_shared(id));
+                }
                 ops.extend(terms.map(|terms| Op::Set(id, EntrySetting::Link(terms))));
             }
             for cid in owns.into_iter().take(2) {
                 // The import creates no plain pin for a CID that entries already claim.
-                ops.extend((!tree.needs(&cid.0)?).then_some(Op::TakeOver(cid, 0)));
+                ops.extend(
+                    (!tree.needs(&cid.0)? && tree.restore_claim(&cid.0)?.is_none())
+                        .then_some(Op::TakeOver(cid, 0)),
+                );
             }
             batch.push(ops);
             if batch.is_full() {
@@ -119,7 +132,15 @@ impl BackupService {
         Ok(skipped)
     }
 
-    async fn commit_linked(&self, ops: Vec<Op>) -> Result<()> {
+    /// Records that a link or a mark has come back, if the cluster version can.
+    pub(super) fn noting_shared(&self, id: EntryId) -> Vec<Op> {
+        Vec::from_iter(
+            (self.local.cluster_version() >= version::HIDDEN_CLAIMS)
+                .then_some(Op::Restore(RestoreStep::NoteShared(id))),
+        )
+    }
+
+    pub(super) async fn commit_linked(&self, ops: Vec<Op>) -> Result<()> {
         if ops.is_empty() {
             return Ok(());
         }
@@ -132,6 +153,7 @@ impl BackupService {
         &self,
         wanted: &[SavedLink],
         addresses: &BTreeMap<u64, LinkProof>,
+        is_own: bool,
         report: &mut AccountsReport,
     ) -> Result<()> {
         let now = Timestamp::now();
@@ -141,6 +163,10 @@ impl BackupService {
         let mut masks = before.clone();
         for link in wanted.iter().filter(|link| now < link.until) {
             let what = format!("the link to {}", report.file(&link.name));
+            if !existing.contains(&link.id) && (is_own || self.local.tree().was_shared_again(link.id)?) {
+                report.note_ended(&what);
+                continue;
+            }
             let address = addresses.get(&link.id).filter(|old| proofs.get(&link.id) != Some(old));
             if existing.contains(&link.id) && address.is_none() || !report.lacks(&what) {
                 continue;
@@ -157,6 +183,7 @@ impl BackupService {
                     continue;
                 }
                 existing.insert(id);
+                self.commit_linked(self.noting_shared(id)).await?;
             }
             if let Some(address) = address {
                 masks.insert(link.id, xor(address, &derived_proof(link.id, &self.local.secret()?)));

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `format` | what a backup holds besides the pin list |
 //! | `snapshot` | reading all of it at one position of the log |
+//! | `begin` | starting or continuing a restore |
 //! | `pins` | restoring pins together with their content |
 //! | `placement` | which boards take that content |
 //! | `links` | share links |
@@ -14,6 +15,7 @@
 //! A restore only adds, so it can be repeated. It must never hand out a secret that was not asked for.
 
 mod accounts;
+mod begin;
 mod finish;
 mod format;
 mod links;
@@ -22,12 +24,13 @@ mod placement;
 mod snapshot;
 
 pub use accounts::{AccountsReport, SavedAccounts};
+pub use begin::RestoreStart;
 pub use finish::{FinishReport, InterimPin};
 pub use format::{
     check_format, BackupHeader, ExtraLine, LeftOut, SavedSecrets, SavedSharing, SnapshotInfo, FORMAT,
     FORMAT_WITHOUT_LIMITS, FORMAT_WITH_SHARED_ARCHIVES,
 };
-pub use pins::{FailedPin, PinRules, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
+pub use pins::{FailedPin, PinRules, PinsPlan, PinsReport, PlannedLine, CONTENT_PART, MAX_PINS, PIN_PART};
 
 use crate::accounts::secrets::SecretService;
 use pinfold_files::FileService;

@@ -4,12 +4,19 @@
 //! one. As in an upload, the blocks go to the pin's own holders, which keep them from garbage collection
 //! until the pin is committed. A pin that fails does not stop the others.
 
-use super::placement::RestorePlacement;
+mod claims;
+mod form;
+mod plan;
+
+pub use plan::{PinsPlan, PlannedLine};
+
+use super::placement::{PinPlacement, RestorePlacement};
 use super::BackupService;
 use crate::{AddPart, PinOptions, Principal};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
+use form::FormParts;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
@@ -24,7 +31,7 @@ use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_peer::timers::Timers;
 
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::StoredCid;
+use pinfold_state::tree::{RestoreId, RestoreLookup as _, StoredCid};
 use pinfold_state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -60,6 +67,8 @@ pub struct PinRules {
     pub requests: bool,
     /// Whether an archive that lacks blocks is stored and pinned all the same.
     pub partial: bool,
+    /// The restore whose claims keep the content of files. Earlier commands name none, and get plain pins.
+    pub restore: Option<RestoreId>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -69,6 +78,9 @@ pub struct PinsReport {
     pub unchanged: u64,
     /// Pins that are public in the backup, and were not marked here.
     pub unmarked: u64,
+    /// Pins that have fewer holders than their minimum, for lack of boards with room.
+    #[serde(default)]
+    pub short: u64,
     pub failed: Vec<FailedPin>,
 }
 
@@ -89,6 +101,9 @@ struct PendingLine {
     /// The cluster's existing pin for this CID.
     existing: Option<Pin>,
     has_content: bool,
+    /// Whether the existing pin is provisional, or only a restore's.
+    is_interim: bool,
+    bytes: u64,
 }
 
 impl PendingLine {
@@ -97,7 +112,7 @@ impl PendingLine {
     }
 
     fn is_new(&self) -> bool {
-        self.existing.as_ref().is_none_or(|old| old.metadata.contains_key(PROVISIONAL_KEY))
+        self.existing.is_none() || self.is_interim
     }
 
     /// Whether the existing pin must be replaced, because it is provisional or too shallow.
@@ -134,20 +149,8 @@ impl BackupService {
         parts: BoxStream<'static, Result<AddPart>>,
         rules: PinRules,
     ) -> Result<PinsReport> {
-        self.local.check_writable()?;
-        by.check_admin("restore pins")?;
-        self.local.catch_up().await?;
-        let mut restoring = Box::new(PinRestore {
-            service: self.clone(),
-            guard: self.files.view(by.clone()).block_guard().await?,
-            files: self.files.view(by),
-            rules,
-            placement: RestorePlacement::measure(self).await,
-            groups: BTreeMap::new(),
-            without_content: Vec::new(),
-            waiting_bytes: 0,
-            report: PinsReport::default(),
-        });
+        let mut restoring = PinRestore::begin(self, by, rules).await?;
+        restoring.renew().await?;
         let mut parts = FormParts { stream: parts.fuse().boxed(), next: None };
         let mut index = 0;
         while let Some(name) = parts.next_part().await? {
@@ -172,10 +175,37 @@ impl BackupService {
 }
 
 impl PinRestore {
+    #[boxed]
+    async fn begin(
+        service: &Arc<BackupService>,
+        by: Principal,
+        mut rules: PinRules,
+    ) -> Result<Box<PinRestore>> {
+        service.local.check_writable()?;
+        by.check_admin("restore pins")?;
+        service.local.catch_up().await?;
+        rules.options.accepts_fewer = true;
+        let files = service.files.view(by);
+        Ok(Box::new(PinRestore {
+            service: service.clone(),
+            guard: files.block_guard().await?,
+            files,
+            rules,
+            placement: RestorePlacement::measure(service).await,
+            groups: BTreeMap::new(),
+            without_content: Vec::new(),
+            waiting_bytes: 0,
+            report: PinsReport::default(),
+        }))
+    }
+
     async fn take(&mut self, index: usize, text: &Bytes, parts: &mut FormParts) -> Result<()> {
         let has_content = parts.take_if(CONTENT_PART);
         let mut line = self.read_line(index, text)?;
         if !has_content || self.is_held_by_full_boards(&line).await? {
+            if line.is_new() {
+                self.place(&mut line, 0).await?;
+            }
             self.without_content.push(line);
             return Ok(());
         }
@@ -184,10 +214,11 @@ impl PinRestore {
         let mut archive = car::CarReader::open(parts.content()).await.map_err(damaged)?;
         let mut block = archive.next().await.map_err(damaged)?;
         let size = block.as_ref().and_then(|first| unixfs::size(&first.cid, &first.data).ok());
-        let holders = self.place(&mut line, size.unwrap_or(0)).await?;
+        let holders = self.place(&mut line, size.unwrap_or(0)).await?.receivers;
+
         let mut group = match self.groups.remove(&holders) {
             Some(group) => group,
-            None => PinGroup { upload: self.begin(&holders).await?, lines: Vec::new() },
+            None => PinGroup { upload: self.start_upload(&holders)?, lines: Vec::new() },
         };
         // The check uses memory for each block, so skip it when incomplete archives are accepted anyway.
         let mut dag = (!self.rules.partial).then(|| car::CompletenessCheck::of(&[root]));
@@ -204,6 +235,7 @@ impl PinRestore {
             let next = block.take().or_else(|| root_block.take());
             let is_done = next.is_none();
             has_only_root &= next.as_ref().is_none_or(|next| next.cid == root);
+            line.bytes += next.as_ref().map_or(0, |next| next.data.len() as u64);
             if let Some(Err(error)) = dag.as_mut().zip(next.as_ref()).map(|(dag, next)| dag.add(next)) {
                 break Err(damaged(error));
             }
@@ -252,12 +284,13 @@ impl PinRestore {
         let not_a_pin = || Error::invalid("the line is not a pin");
         let mut pin = Pin::from_json(&transfer::read_object(None, text)?.ok_or_else(not_a_pin)?)?;
         let mut json: Value = serde_json::from_slice(text).map_err(|_| not_a_pin())?;
-        self.files.check_named(&pin.cid.to_string())?;
+
         let now = Timestamp::now();
         if self.rules.provisional {
             pin = Pin { replication_min: 1, replication_max: 1, ..Pin::new(pin.cid, now) };
             pin.expire_at = now.plus(PROVISIONAL_FOR);
-            pin.metadata.insert(PROVISIONAL_KEY.to_owned(), true.to_string());
+            pin.metadata
+                .extend(self.rules.restore.is_none().then(|| (PROVISIONAL_KEY.to_owned(), true.to_string())));
             json = serde_json::to_value(pin.to_json()).map_err(|_| not_a_pin())?;
         }
         // The leader would unpin a part whose root has not been restored yet, so it becomes an ordinary pin.
@@ -275,32 +308,52 @@ impl PinRestore {
             }
         }
         let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
-        Ok(PendingLine { index, json, pin, is_public, existing, has_content: false })
+        let is_restored =
+            existing.as_ref().map_or(Ok(false), |old| self.service.local.tree().is_only_restored(old))?;
+        // Only whoever has the same backup can continue a restore.
+        if !is_restored
+            || self.service.local.tree().restore_claim(&pin.cid)?.map(|claim| claim.restore)
+                != self.rules.restore
+        {
+            self.files.check_cid(&pin.cid)?;
+        }
+        let is_interim =
+            is_restored || existing.as_ref().is_some_and(|old| old.metadata.contains_key(PROVISIONAL_KEY));
+        Ok(PendingLine { index, json, pin, is_public, existing, has_content: false, is_interim, bytes: 0 })
     }
 
-    /// Chooses the holders for a line's blocks and records them in the line. Empty means all boards.
-    async fn place(&mut self, line: &mut PendingLine, size: u64) -> Result<Vec<PeerId>> {
-        let holders = match &line.existing {
-            Some(existing) => self.placement.current(existing)?,
+    /// Chooses the boards for a line's blocks, and records its holders in the line. No board means all.
+    async fn place(&mut self, line: &mut PendingLine, size: u64) -> Result<PinPlacement> {
+        let pin = &mut line.pin;
+        let (min, max) = self.service.pins.factors(&PinOptions {
+            replication_min: pin.replication_min,
+            replication_max: pin.replication_max,
+            ..PinOptions::default()
+        })?;
+        let placed = match &line.existing {
+            Some(existing) => {
+                let is_short = line.is_interim
+                    && usize::try_from(min).is_ok_and(|min| self.service.metrics.candidates().len() < min);
+                PinPlacement { receivers: self.placement.current(existing)?, is_short, has_room: true }
+            }
             None => {
-                let (min, max) = self.service.pins.factors(&PinOptions::of(line.pin.clone()))?;
                 self.service.metrics.until_settled(min).await;
                 self.placement.choose(min, max, size)?
             }
         };
-        line.json["allocations"] = holders.iter().map(ToString::to_string).collect();
-        Ok(holders)
+        self.report.short += u64::from(placed.is_short && placed.has_room);
+        (pin.replication_min, pin.replication_max) = (min, max);
+        pin.allocations = if min < 0 { Vec::new() } else { placed.receivers.clone() };
+        line.json["allocations"] = pin.allocations.iter().map(ToString::to_string).collect();
+        Ok(placed)
     }
 
-    async fn begin(&self, holders: &[PeerId]) -> Result<BlockUpload> {
-        let (replication_min, replication_max) = match holders.len() {
-            0 => (-1, -1),
-            count => (1, i32::try_from(count).unwrap_or(i32::MAX)),
-        };
-        let user_allocations = holders.to_vec();
-        let options =
-            PinOptions { replication_min, replication_max, user_allocations, ..PinOptions::default() };
-        BlockUpload::begin(&self.service.files, options).await
+    /// No other board stands in for these, since it may have no room.
+    fn start_upload(&self, receivers: &[PeerId]) -> Result<BlockUpload> {
+        let mut pin = Pin { allocations: receivers.to_vec(), ..Pin::new(Cid::default(), Timestamp::ZERO) };
+        let copies = i32::try_from(receivers.len()).ok().filter(|count| *count > 0).unwrap_or(-1);
+        (pin.replication_min, pin.replication_max) = (copies, copies);
+        BlockUpload::beside(&self.service.files, &pin)
     }
 
     fn fail(&mut self, lines: &[PendingLine], error: &Error) {
@@ -326,6 +379,7 @@ impl PinRestore {
         }
         // An existing pin already keeps the content, so it needs no provisional one.
         ready.retain(|line| !self.rules.provisional || line.existing.is_none());
+        let claimed = self.claim(&mut ready).await?;
         if self.rules.provisional {
             let expiries = ready.iter().map(|line| (line.pin.cid.into(), line.pin.expire_at.secs)).collect();
             Timers(&self.service.local).start(expiries, PROVISIONAL_FOR).await?;
@@ -340,7 +394,10 @@ impl PinRestore {
         let (replacing, adding): (Vec<PendingLine>, Vec<PendingLine>) =
             ready.into_iter().partition(PendingLine::replaces);
         pinned.extend(self.import(adding, self.rules.options.clone()).await?);
-        pinned.extend(self.import(replacing, PinOptions::default()).await?);
+        pinned.extend(
+            self.import(replacing, PinOptions { accepts_fewer: true, ..PinOptions::default() }).await?,
+        );
+        pinned.extend(claimed);
         for lease in leases {
             lease.done();
         }
@@ -418,7 +475,9 @@ async fn complete(
     }
     if line.has_content && line.existing.is_some() {
         // Its holders may have given up on it.
-        service.pins.recover(&cid, false).await?;
+        if !service.pins.is_held_by_all(&stored).await {
+            service.pins.recover(&cid, false).await?;
+        }
     }
     // The mark may have ended with the plain pin that the requests have replaced.
     if line.pin.mark().is_none() || service.local.find(&cid)?.is_none_or(|now| now.mark().is_some()) {
@@ -429,7 +488,8 @@ async fn complete(
         let private = PublicChange::MarkPin(StoredCid(cid), false);
         return service.local.consensus().propose(Command::Public(private)).await.map(|_| false);
     }
-    if rules.public {
+    // The end of the restore marks what only it keeps so far.
+    if rules.public && !service.local.tree().is_only_restored(&stored)? {
         files.mark_pin(cid, true).await?;
     }
     Ok(!rules.public)
@@ -467,52 +527,4 @@ fn remove_public_marks(json: &mut Value) {
 
 fn damaged(error: Error) -> Error {
     Error::corrupt(format!("its archive is damaged ({error})"))
-}
-
-/// The parts of a form, one after the other.
-struct FormParts {
-    stream: BoxStream<'static, Result<AddPart>>,
-    /// The name of the next part, once the current one has been read to its end.
-    next: Option<BString>,
-}
-
-impl FormParts {
-    /// The next chunk of the current part.
-    async fn piece(&mut self) -> Result<Option<Bytes>> {
-        if self.next.is_none() {
-            match self.stream.next().await.transpose()? {
-                Some(AddPart::Data(data)) => return Ok(Some(data)),
-                Some(AddPart::Begin { path, .. }) => self.next = Some(path),
-                None => {}
-            }
-        }
-        Ok(None)
-    }
-
-    /// Skips the rest of the current part.
-    async fn next_part(&mut self) -> Result<Option<BString>> {
-        while self.piece().await?.is_some() {}
-        Ok(self.next.take())
-    }
-
-    /// Begins the next part if it has this name.
-    fn take_if(&mut self, name: &str) -> bool {
-        self.next.take_if(|next| *next == name).is_some()
-    }
-
-    async fn line(&mut self) -> Result<Bytes> {
-        let mut line = Vec::new();
-        while let Some(piece) = self.piece().await? {
-            line.extend_from_slice(&piece);
-            if line.len() > MAX_ENTRY {
-                return Err(Error::too_large(format!("a pin has more than {MAX_ENTRY} bytes")));
-            }
-        }
-        Ok(line.into())
-    }
-
-    fn content(&mut self) -> BoxStream<'_, Result<Bytes>> {
-        stream::try_unfold(self, |parts| async move { Ok(parts.piece().await?.map(|piece| (piece, parts))) })
-            .boxed()
-    }
 }

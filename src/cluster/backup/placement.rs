@@ -26,6 +26,18 @@ pub(super) struct RestorePlacement {
     chosen: HashMap<(i32, i32), Vec<PeerId>>,
 }
 
+pub(super) struct PinPlacement {
+    /// The boards that get the blocks.
+    pub(super) receivers: Vec<PeerId>,
+    /// Whether they are fewer than the pin's minimum.
+    pub(super) is_short: bool,
+    pub(super) has_room: bool,
+}
+
+pub(super) fn no_room() -> Error {
+    Error::full("no board has room for it: add a board or a larger disk, then restore again")
+}
+
 impl RestorePlacement {
     pub(super) async fn measure(service: &Arc<BackupService>) -> RestorePlacement {
         let stores = service.placement.stores().await.into_iter().filter(|store| store.limit > 0);
@@ -62,35 +74,46 @@ impl RestorePlacement {
         Ok(holders)
     }
 
-    /// The holders for a new pin of about `size` bytes. Empty means everywhere.
-    pub(super) fn choose(&mut self, min: i32, max: i32, size: u64) -> Result<Vec<PeerId>> {
+    /// Places a new pin of about `size` bytes, on fewer boards than `min` if no more have room.
+    pub(super) fn choose(&mut self, min: i32, max: i32, size: u64) -> Result<PinPlacement> {
         let fits = |peer: &PeerId| self.free_bytes.get(peer).is_none_or(|free_bytes| *free_bytes >= size);
-        let holders = match self.chosen.get(&(min, max)).filter(|last| last.iter().all(fits)) {
+        let receivers = match self.chosen.get(&(min, max)).filter(|last| last.iter().all(fits)) {
             Some(last) => last.clone(),
             None => {
-                let among = |candidates: &CandidateSet| {
-                    allocate(&AllocationRequest { min, max, current: &[], preferred: &[], candidates })
-                };
-                let all = self.candidates();
-                let mut fitting = all.clone();
-                fitting.live.retain(|board| fits(&board.peer));
+                let mut candidates = self.candidates();
+                let boards = candidates.live.len();
                 // The size is an estimate, and a board may have most of the blocks already.
-                among(&fitting).or_else(|_| among(&all)).map_err(|_| {
-                    Error::unavailable(format!(
-                        "it needs {} with free space, but the cluster has {}: add boards, then restore again",
-                        counted(min, "board"),
-                        all.live.len()
-                    ))
-                })?
+                if candidates.live.iter().any(|board| fits(&board.peer)) {
+                    candidates.live.retain(|board| fits(&board.peer));
+                }
+                let available = i32::try_from(candidates.live.len()).unwrap_or(i32::MAX);
+                let (least, most) = if min < 0 { (available, available) } else { (min.min(available), max) };
+                let chosen = allocate(&AllocationRequest {
+                    min: least,
+                    max: most,
+                    current: &[],
+                    preferred: &[],
+                    candidates: &candidates,
+                })
+                .map_err(|_| no_room())?;
+                // A smaller pin may fit on more boards.
+                if chosen.len() >= boards.min(usize::try_from(max).unwrap_or(boards)) {
+                    self.chosen.insert((min, max), chosen.clone());
+                }
+                chosen
             }
         };
+        let has_room = receivers.iter().all(fits);
         for (_, free_bytes) in
-            self.free_bytes.iter_mut().filter(|(peer, _)| holders.is_empty() || holders.contains(peer))
+            self.free_bytes.iter_mut().filter(|(peer, _)| has_room && receivers.contains(peer))
         {
             *free_bytes = free_bytes.saturating_sub(size);
         }
-        self.chosen.insert((min, max), holders.clone());
-        Ok(holders)
+        Ok(PinPlacement {
+            is_short: usize::try_from(min).is_ok_and(|min| receivers.len() < min),
+            has_room,
+            receivers,
+        })
     }
 
     fn candidates(&self) -> CandidateSet {

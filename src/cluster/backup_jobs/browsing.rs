@@ -137,10 +137,18 @@ impl FolderSearch {
         self.wanted.0.get(self.found.len() - 1)
     }
 
-    fn take(&mut self, EntryRecord { folder, entry, .. }: EntryRecord) -> Result<ControlFlow<()>> {
-        if self.found.last() != Some(&folder) {
-            let has_left_it = self.found.contains(&folder);
-            return Ok(if has_left_it { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+    fn take(&mut self, EntryRecord { folder, entry, remnant, .. }: EntryRecord) -> Result<ControlFlow<()>> {
+        // What was in Removed is listed in its former folder. Its records come last.
+        let origin = entry
+            .origin
+            .as_ref()
+            .filter(|origin| remnant.is_none() && self.reader.sees(origin.access.as_ref()));
+        if self.found.last() != Some(&origin.map_or(folder, |origin| origin.folder))
+            || origin.is_some_and(|origin| {
+                origin.replaced || self.listing.entries.iter().any(|known| known.name == entry.name)
+            })
+        {
+            return Ok(ControlFlow::Continue(()));
         }
         let is_readable = self.files.shows_saved(&self.reader, &entry)?;
         // A user's private folder is named after them, so its name tells an admin nothing new.

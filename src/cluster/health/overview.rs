@@ -11,7 +11,9 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
 use pinfold_base::text::counted;
 use pinfold_base::types::{has_local_majority, ConsensusHealth, MemberHealth};
+use pinfold_files::RESTORE_KEPT_FOR;
 use pinfold_peer::placement::repin::StrandedPart;
+use pinfold_state::tree::{RestoreLookup as _, UnfinishedRestore};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -74,6 +76,8 @@ pub enum ProblemKind {
     Opening,
     /// The scheduled backup has failed or is overdue; with a peer, it has found damage on its disk.
     Backup,
+    /// A restore keeps content that it has not put in place.
+    Restore,
     /// Another cluster has the same secret.
     Split,
     /// One that a later release has added.
@@ -182,6 +186,15 @@ impl HealthService {
         let mut overview = Overview::of(health, content).with_backup(backup?).with_vitals(vitals);
         overview.attention.splice(..0, separated?.into_iter().map(separation));
         overview.attention.extend(leftovers.into_iter().map(undecided));
+        overview.attention.extend(
+            self.local
+                .tree()
+                .restores()?
+                .into_iter()
+                .map(|(_, restore)| restore)
+                .filter(|restore| restore.pins > 0)
+                .map(unfinished),
+        );
         for (peer, its, others) in wrong_clocks {
             let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };
             let what = format!(
@@ -239,6 +252,17 @@ impl HealthService {
         }
         all
     }
+}
+
+fn unfinished(restore: UnfinishedRestore) -> Problem {
+    let (size, end) = (
+        pinfold_base::humanize::bytes(restore.bytes),
+        Timestamp::from_unix_nanos(restore.renewed).plus(RESTORE_KEPT_FOR).plain(),
+    );
+    let what = format!(
+        "an unfinished restore keeps {size} until {end} UTC: if it has stopped, run it again or discard it"
+    );
+    Problem { concern: ProblemKind::Restore, peer: String::new(), what, command: own("restore --discard") }
 }
 
 fn undecided(BoardLeftovers { peer, peername, count, .. }: BoardLeftovers) -> Problem {

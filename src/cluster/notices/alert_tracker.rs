@@ -115,6 +115,7 @@ fn raises_alert(concern: ProblemKind) -> bool {
         | ProblemKind::Ungrouped
         | ProblemKind::Votes
         | ProblemKind::Leftovers
+        | ProblemKind::Restore
         | ProblemKind::Opening
         | ProblemKind::Other => false,
     }
@@ -203,6 +204,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         | ProblemKind::Ungrouped
         | ProblemKind::Votes
         | ProblemKind::Leftovers
+        | ProblemKind::Restore
         | ProblemKind::Opening
         | ProblemKind::Other => return None,
     };

@@ -14,7 +14,7 @@ use pinfold_ipfs::PinTask;
 use pinfold_peer::network::policy::{has_private_files, PublishingPolicy};
 use pinfold_public::{PublicNode, PublicRoot, ReviewProgress};
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{EntryId, Lookup as _, Viewer, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, RestoreLookup as _, Viewer, ROOT};
 use pinfold_state::{Event, PinMode, PinReader};
 use std::path::Path;
 use std::sync::Arc;
@@ -107,7 +107,10 @@ impl CatalogueUpdater {
         }
         let may_be_private = match event {
             Event::File(file) => file.change == "removed" || !Viewer::Other.sees(file.access.as_ref()),
-            Event::TrustChanged => self.service.network.scope() != PublicScope::All,
+            Event::TrustChanged => {
+                self.service.network.scope() != PublicScope::All
+                    || !self.service.local.tree().restores().is_ok_and(|all| all.is_empty())
+            }
             Event::Replaced => true,
             other => other.pin().is_some_and(|pin| pin.mark() == Some(false)),
         };

@@ -6,14 +6,20 @@ use crate::pins::claim_check::needs_pin;
 use crate::{unmarked, Files};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
-use pinfold_state::tree::{pin_of_part, Claim, Lookup as _, Node, Op, StoredCid};
+use pinfold_base::types::PinMode;
+use pinfold_state::tree::{pin_of_part, Claim, Lookup as _, Node, Op, RestoreLookup as _, StoredCid};
 use pinfold_state::Pin;
 
 impl TreeMerge {
     /// Returns the operations that claim an entry's content, and points the entry at the claimed pins.
     pub(super) async fn claim(&mut self, saved: &mut SavedEntry) -> Result<Vec<Op>> {
         if self.rules.dry_run {
-            return Ok(Vec::new());
+            let is_refused = saved.content == SavedContent::Refused && !saved.record.entry.is_folder();
+            return if is_refused {
+                Err(Error::not_found("its pin cannot be restored"))
+            } else {
+                Ok(Vec::new())
+            };
         }
         let record = &mut saved.record;
         if !record.drop_missing_pins(&self.files.tree)? {
@@ -39,6 +45,13 @@ impl TreeMerge {
         }
         let mut ops = Vec::new();
         for pin in pins {
+            // The restore's claim passes to the entry as it is.
+            if pin.mode == PinMode::Recursive
+                && self.files.tree.restore_claim(&pin.cid)?.is_some()
+                && self.files.tree.bundle(&pin.cid)?.pin.0 == pin.cid
+            {
+                continue;
+            }
             ops.extend(self.files.claim_ops(&unmarked(Pin {
                 requests: Vec::new(),
                 only_requested: false,
@@ -57,7 +70,7 @@ impl TreeMerge {
     async fn incomplete(&mut self, pin: &Pin, content: SavedContent, is_part: bool) -> Result<Option<Pin>> {
         Ok(match content {
             _ if !is_part => None,
-            SavedContent::Whole => None,
+            SavedContent::Whole | SavedContent::Refused => None,
             SavedContent::Intact | SavedContent::Damaged => (!self.has_copy(pin).await).then(|| pin.clone()),
             // A pruned pin may have replaced the saved pin.
             SavedContent::Absent => {

@@ -5,7 +5,7 @@ use crate::Files;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_state::tree::transfer::EntryRecord;
-use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, DERIVED_IDS, REMOVED, ROOT};
+use pinfold_state::tree::{opens_wider, Entry, Lookup as _, Node, NodePath, DERIVED_IDS, REMOVED, ROOT};
 
 pub(super) struct MatchedName {
     /// The saved name, with a number appended if it is taken.
@@ -33,9 +33,17 @@ fn may_merge(saved: &Entry, present: &Entry) -> bool {
         || is_same_home(saved, present)
 }
 
+/// Whether a restricted folder has been opened to more people since the backup. What it has lost since must
+/// not come back into it.
+pub(super) fn has_more_readers(saved: &Entry, present: &Entry) -> bool {
+    opens_wider(saved.access(), present.access())
+}
+
 fn is_twin(saved: &Entry, present: &Entry, has_its_name: bool) -> bool {
     if saved.is_folder() {
-        present.is_folder() && (present.created == saved.created || has_its_name && may_merge(saved, present))
+        present.is_folder()
+            && !has_more_readers(saved, present)
+            && (present.created == saved.created || has_its_name && may_merge(saved, present))
     } else {
         present.body == saved.body && present.cid() == saved.cid()
     }
@@ -44,7 +52,7 @@ fn is_twin(saved: &Entry, present: &Entry, has_its_name: bool) -> bool {
 impl Files {
     /// Whether a backup is of this cluster. A recovery changes the id, on either side, but keeps the
     /// accounts.
-    fn is_own_backup(&self, rules: &TreeRules) -> Result<bool> {
+    pub fn is_own_backup(&self, rules: &TreeRules) -> Result<bool> {
         let ids = self.service.local.cluster_ids()?;
         Ok(ids.iter().any(|id| *id == rules.cluster || rules.ancestors.contains(id)))
     }
@@ -82,7 +90,7 @@ impl TreeMerge {
         // Private folders and entries in Removed are matched by id, not by path.
         let is_found_by_id = |known: &&NodePath| match level.is_removed {
             true => known.area() == REMOVED,
-            false => known.area() == ROOT && entry.id >= DERIVED_IDS,
+            false => known.area() == ROOT && entry.id >= DERIVED_IDS && !has_more_readers(entry, &known.node),
         };
         if let Some(twin) = known.as_ref().filter(is_found_by_id).map(|known| known.node.clone()) {
             return Ok(MatchedName { name: wanted, twin: Some(twin), known });
@@ -126,7 +134,6 @@ impl TreeMerge {
             return Ok(true);
         }
         let then = if to.id == ROOT { known.node.access() } else { to.access.as_ref() };
-        Ok(self.files.tree.access(known)?.as_ref() == then
-            && (then.is_some() || record.entry.access().is_none()))
+        Ok(self.files.tree.access(known)?.as_ref() == then && !opens_wider(record.entry.access(), then))
     }
 }

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `matching` | matching saved entries to existing ones |
 //! | `claims` | the pins that keep restored entries |
+//! | `unfinished` | the restore's own claims, until the entries are back |
+//! | `forecast` | the quotas in a preview |
 //! | `settings` | applying saved settings to existing entries |
 //! | `queue` | committing in batches, in which one entry can fail alone |
 //! | `report`, `visibility` | the report, and which entries it may name |
@@ -12,19 +14,22 @@
 //! must never replace or move a live entry or change existing permissions.
 
 mod claims;
+mod forecast;
 mod matching;
 mod queue;
 mod report;
 mod settings;
+mod unfinished;
 mod visibility;
 
 pub use report::{ChangeKind, MergeChange, TreeReport};
+pub use unfinished::RESTORE_KEPT_FOR;
 
 use super::place::IncomingEntry;
 use super::{joined, new_id, Files, OnConflict, WriteTarget};
 use cid::Cid;
 use futures::{Stream, TryStreamExt as _};
-use matching::MatchedName;
+use matching::{has_more_readers, MatchedName};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
@@ -32,8 +37,8 @@ use pinfold_base::types::FolderAccess;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
-    noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _, Node,
-    NodePath, Op, Viewer, DERIVED_IDS, REMOVED, ROOT,
+    narrowed, noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _,
+    Node, NodePath, Op, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
 use queue::CommitQueue;
 use serde::{Deserialize, Serialize};
@@ -85,6 +90,8 @@ pub enum SavedContent {
     Intact,
     /// Part of the entry is missing.
     Damaged,
+    /// In a preview: the cluster would refuse its pin.
+    Refused,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -148,6 +155,7 @@ struct TreeMerge {
     /// Quotas are set last, so that they cannot reject restored files.
     quotas: Vec<(Op, MergeChange)>,
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
+    forecast: forecast::QuotaForecast,
 }
 
 impl Files {
@@ -171,6 +179,7 @@ impl Files {
             copies: HashMap::new(),
             quotas: Vec::new(),
             moves: Vec::new(),
+            forecast: forecast::QuotaForecast::default(),
         });
         while let Some(saved) = entries.try_next().await? {
             Box::pin(merge.take(saved)).await?;
@@ -293,6 +302,14 @@ impl TreeMerge {
         if let Some(known) = elsewhere.filter(has_moved) {
             self.queue.report_change(MergeChange::new(ChangeKind::Moved, &level.path).with(known.path()));
         }
+        if let Some(opened) = elsewhere.filter(|known| {
+            !level.is_removed
+                && !saved.is_ancestor
+                && known.node.folder == ROOT
+                && has_more_readers(entry, &known.node)
+        }) {
+            self.restore_settings(&opened.node, &saved.record, &level.path).await?;
+        }
         if let Some(twin) = twin {
             if !level.is_removed {
                 level.path = joined(&self.level().path, &twin.name);
@@ -318,6 +335,9 @@ impl TreeMerge {
             return Ok(());
         }
         let to = Box::pin(self.destination()).await?;
+        if !level.is_removed {
+            level.path = joined(&self.level().path, &entry.name);
+        }
         let mut change = level.reported_change();
         if is_numbered {
             level.path = joined(&self.level().path, &name.text);
@@ -341,7 +361,14 @@ impl TreeMerge {
                 MergeTarget::At(found) => found,
                 MergeTarget::Vacant(saved) => {
                     let name = self.find(depth - 1, &saved.record)?.name;
-                    let change = self.levels[depth].reported_change();
+                    let mut change = self.levels[depth].reported_change();
+                    if name.text != saved.record.entry.name {
+                        let path = joined(&self.levels[depth - 1].path, &name.text);
+                        for level in &mut self.levels[depth..] {
+                            level.path = level.path.replacen(&change.path, &path, 1);
+                        }
+                        change = MergeChange::new(ChangeKind::Renamed, &change.path).with(path);
+                    }
                     Box::pin(self.create(*saved, &to, name, change)).await?
                 }
                 MergeTarget::Skipped => return Err(Error::not_found("its folder could not be restored")),
@@ -361,6 +388,9 @@ impl TreeMerge {
     ) -> Result<Destination> {
         let handovers = saved.record.handovers(&self.files.tree)?;
         let mut ops = self.claim(&mut saved).await?;
+        if !saved.record.entry.is_folder() {
+            self.foresee(&saved.record.entry)?;
+        }
         let record = &mut saved.record;
         let saved_id = record.entry.id;
         if self.files.tree.node(saved_id)?.is_some() {
@@ -427,6 +457,7 @@ impl TreeMerge {
         change: MergeChange,
     ) -> Result<()> {
         let mut ops = Vec::new();
+        self.foresee(&node)?;
         if !self.rules.dry_run {
             ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
             Box::pin(self.files.unmark_added(&node)).await?;
@@ -522,10 +553,14 @@ fn has_expired(record: &mut EntryRecord) -> bool {
 fn stand_in(mut saved: SavedEntry, known: Option<&NodePath>) -> SavedEntry {
     let record = &mut saved.record;
     (record.entry.content, record.entry.keeper, record.claim) = (None, None, Claim::Ordinary);
-    // Use the current permissions, which may have been tightened since the backup.
+    // The permissions may have been tightened since the backup.
     let present = known.and_then(|known| known.node.access());
     if let (EntryKind::Folder(folder), Some(present)) = (&mut record.entry.body, present) {
-        folder.access = Some(present.clone());
+        folder.access = if folder.access.is_some() {
+            narrowed(folder.access.take(), Some(present))
+        } else {
+            Some(present.clone())
+        };
     }
     SavedEntry { is_ancestor: true, ..saved }
 }

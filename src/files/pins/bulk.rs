@@ -515,7 +515,7 @@ impl FileService {
         let candidates = self.metrics.candidate_set();
         for ShrinkingPin { ready: mut one, existing } in shrinking {
             let current = self.placement.holders_to_keep(&existing, one.pin.replication_max).await;
-            match allocated(&mut one.pin, &current, &[], &candidates) {
+            match allocated(&mut one.pin, &current, &PinOptions::default(), &candidates) {
                 Ok(()) => ready.push(one),
                 Err(error) => summary.refuse(one.line, &error),
             }
@@ -590,7 +590,7 @@ fn settle(
     let pin = &mut ready.pin;
     let Some(existing) = existing else {
         let named = std::mem::take(&mut pin.allocations);
-        allocated(pin, &named, &options.user_allocations, candidates)?;
+        allocated(pin, &named, options, candidates)?;
         return Ok(PinDecision::Ready(Box::new(ready)));
     };
     if existing.is_recursive_for_good() && pin.mode == PinMode::Direct {
@@ -605,7 +605,7 @@ fn settle(
     }
     let named = std::mem::take(&mut pin.allocations);
     let current = if named.is_empty() { existing.allocations.clone() } else { named };
-    allocated(pin, &current, &options.user_allocations, candidates)?;
+    allocated(pin, &current, options, candidates)?;
     let requests = existing.requests.clone();
     let mut stored = Pin { timestamp: existing.timestamp, requests, ..pin.clone() }.as_stored();
     stored.keep_mark(existing.mark());
@@ -617,10 +617,12 @@ fn settle(
 fn allocated(
     pin: &mut Pin,
     current: &[PeerId],
-    preferred: &[PeerId],
+    options: &PinOptions,
     candidates: &CandidateSet,
 ) -> Result<()> {
-    let min = pin.replication_min;
+    let preferred = &options.user_allocations;
+    let named = i32::try_from(current.len()).ok().filter(|named| options.accepts_fewer && *named > 0);
+    let min = pin.replication_min.min(named.unwrap_or(i32::MAX));
     let max = pin.replication_max;
     pin.allocations = allocator::allocate(&AllocationRequest { min, max, current, preferred, candidates })?;
     Ok(())

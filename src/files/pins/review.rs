@@ -8,8 +8,8 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors, StoredCid, DISCARDED, REMOVED,
-    ROOT, STAGED,
+    Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors, RestoreLookup as _, StoredCid,
+    DISCARDED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};
 use std::collections::HashMap;
@@ -140,7 +140,11 @@ impl Files {
         let users = self.users_of(pin.cid)?;
         let is_own = pin.is_only_filed();
         let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > crate::now();
-        let may_change = users.has_parts && is_own && !links(&*self.tree.0)?.iter().any(is_open);
+        // More of its entries may be on their way.
+        let may_change = users.has_parts
+            && is_own
+            && self.tree.restore_claim(&pin.cid)?.is_none()
+            && !links(&*self.tree.0)?.iter().any(is_open);
         let requested =
             users.wanted_copies.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);
         // Splitting frees nothing while one folder needs all of the content with the highest number.

@@ -13,9 +13,8 @@ use pinfold_peer::network::PinVisibility;
 use pinfold_peer::pins::health::PinHealth;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
-use pinfold_peer::pins::PinService;
-use pinfold_peer::pins::UnfetchedRemoval;
-use pinfold_state::tree::{Lookup as _, ROOT};
+use pinfold_peer::pins::{PinService, UnfetchedRemoval};
+use pinfold_state::tree::{Lookup as _, RestoreLookup as _, ROOT};
 use pinfold_state::{Command, Member, Pin, RequestId};
 use pinfold_tracker::StatusFilter;
 use smol::lock::RwLockReadGuardArc;
@@ -200,7 +199,16 @@ impl PinView {
 
     fn visible(&self, all: Statuses) -> Statuses {
         let files = self.0.clone();
-        all.try_filter(move |info| ready(files.check_named(&info.cid).is_ok())).boxed()
+        let (view, is_restoring) = (self.clone(), !files.tree.restores().is_ok_and(|all| all.is_empty()));
+        let is_restored =
+            move |cid: Cid| view.0.tree.restore_claim(&cid) != Ok(None) && view.find(&cid) == Ok(None);
+        all.try_filter(move |info| {
+            ready(
+                files.check_named(&info.cid).is_ok()
+                    && !(is_restoring && info.cid.parse().is_ok_and(&is_restored)),
+            )
+        })
+        .boxed()
     }
 
     #[boxed]

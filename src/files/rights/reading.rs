@@ -11,7 +11,9 @@ use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
-use pinfold_state::tree::{EntryId, Lookup as _, Node, Viewer, LINKED, REMOVED, ROOT, STAGED};
+use pinfold_state::tree::{
+    EntryId, Lookup as _, Node, RestoreLookup as _, Viewer, LINKED, REMOVED, ROOT, STAGED,
+};
 use pinfold_state::{Command, Event};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -148,7 +150,8 @@ impl Files {
     pub(super) fn may_hide_files(&self) -> Result<bool> {
         Ok(self.current_index()?.folders.iter().any(|(_, _, files)| *files > 0)
             || !self.tree.is_empty(LINKED)?
-            || !self.tree.is_empty(STAGED)?)
+            || !self.tree.is_empty(STAGED)?
+            || !self.tree.restores()?.is_empty())
     }
 
     /// Whether the files with this content are all in Removed. Blocks.

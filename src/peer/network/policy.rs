@@ -7,7 +7,7 @@ use pinfold_base::error::Result;
 use pinfold_base::types::PublicScope;
 use pinfold_ipfs::PinTask;
 use pinfold_public::PublicRoot;
-use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
+use pinfold_state::tree::{Lookup as _, RestoreLookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
 use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
 
 /// The rules as they are at one moment.
@@ -65,7 +65,10 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref()))
     })?;
-    Ok(!has_private && (!pin.is_only_filed() || is_used_whole || is_used && !has_removed))
+    Ok(!has_private
+        && (!pin.is_only_filed()
+            || is_used_whole
+            || is_used && !has_removed && tree.restore_claim(&pin.cid)?.is_none()))
 }
 
 /// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary
@@ -89,9 +92,9 @@ fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     })
 }
 
-/// Whether any file is in Removed or in a restricted folder, or came from one.
+/// Whether any file is in Removed or in a restricted folder, came from one, or is being restored.
 pub fn has_private_files(tree: &Tree) -> Result<bool> {
-    if tree.area(REMOVED)?.files() > 0 {
+    if tree.area(REMOVED)?.files() > 0 || !tree.restores()?.is_empty() {
         return Ok(true);
     }
     for top in [ROOT, LINKED, DISCARDED].into_iter().flat_map(|area| tree.list(area)) {

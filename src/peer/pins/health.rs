@@ -219,6 +219,15 @@ impl PinService {
         self.parts(pin).await.into_iter().map(|part| (part.peer.to_string(), part.blocks)).collect()
     }
 
+    /// Whether every holder has recorded a whole copy.
+    #[boxed]
+    pub async fn is_held_by_all(&self, pin: &Pin) -> bool {
+        self.parts(pin)
+            .await
+            .iter()
+            .all(|part| part.row.as_ref().is_some_and(|row| row.status == TrackerStatus::Pinned))
+    }
+
     /// The copies of a pin by its holders' records, which wakes no disk. A `lagging` holder may be reporting
     /// an earlier pin of the CID.
     pub(super) async fn recorded_copies(&self, pin: &Pin, lagging: &[PeerId]) -> CopyCounts {

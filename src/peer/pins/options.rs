@@ -38,6 +38,8 @@ pub struct PinOptions {
     pub spares_entries: bool,
     /// The list comes from a pinning service, so it must not publish anything that is private here.
     pub is_from_service: bool,
+    /// The holders that a line names are enough for now, however few.
+    pub accepts_fewer: bool,
 }
 
 impl PinOptions {
@@ -80,6 +82,7 @@ impl PinOptions {
             min_boards: 0,
             spares_entries: false,
             is_from_service: false,
+            accepts_fewer: false,
             user_allocations: Vec::new(),
             expire_at: (!expire_at.is_zero()).then_some(expire_at),
             deadline: None,
@@ -108,6 +111,7 @@ impl PinOptions {
             keep: _,
             spares_entries: _,
             is_from_service: _,
+            accepts_fewer: _,
         } = self;
         pin.name.clone_from(name);
         pin.mode = *mode;

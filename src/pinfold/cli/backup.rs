@@ -105,7 +105,19 @@ fn perform(client: &Client, config: Option<&str>, args: &commands::Backup, encod
 }
 
 pub fn restore(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
-    let commands::Restore { from, only, accounts, no_accounts, dry_run, .. } = args.clone();
+    let commands::Restore { from, only, accounts, no_accounts, dry_run, discard, .. } = args.clone();
+    let from = match from {
+        None if discard && !dry_run && only.is_none() => {
+            return pinfold_backup::restore::discard(ctl.client, ctl.out)
+        }
+        Some(from) if !discard => from,
+        _ => {
+            return Err(Failure::argument(
+                "parsing flags",
+                "name the FOLDER of a backup, or use --discard alone",
+            ))
+        }
+    };
     pinfold_backup::restore::run(
         ctl.client,
         ctl.out,

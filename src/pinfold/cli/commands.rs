@@ -976,7 +976,7 @@ commands! {
     }
 
     Restore = command("restore", Programs::P, CommandSide::Client, "Restores what `backup` saved")
-        .args("<FOLDER>", 1, 1)
+        .args("[FOLDER]", 0, 1)
         .completed_by(Values::Folder)
         .details(
             "Merges it into the running cluster: what is missing comes back at its path, a file that differs gets a \
@@ -984,13 +984,14 @@ commands! {
              FOLDER can also be one of the lists in it, to restore that point in time, or - for the output of \
              `backup -` on standard input. Users, tokens, keys, links and public marks \
              come back only if the cluster has no users yet, or with --accounts. Whatever does not come back is \
-             named, and the exit code is 1. After an interruption, run it again.",
+             named, and the exit code is 1. After an interruption, run it again within a week to continue.",
         ) => {
         accounts: bool = Flag::switch("accounts", &[], "restore users, tokens, keys, links and public marks although the cluster has users"),
         dry_run: bool = Flag::switch("dry-run", &[], "list what would change, and change nothing"),
         no_accounts: bool = Flag::switch("no-accounts", &[], "restore only files and pins"),
         only: Option<String> = Flag::value("only", &[], "PATH", "restore nothing but this file or folder"),
-        [from: String]
+        discard: bool = Flag::switch("discard", &[], "give up what interrupted restores have not put in place; takes no FOLDER"),
+        [from: Option<String>]
     }
 
     Notify = command("notify", Programs::P, CommandSide::Local, "Sends a test message as configured in `notifications` of \

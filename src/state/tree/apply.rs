@@ -107,6 +107,7 @@ impl<'d> TreeEditor<'d> {
             }
             Op::Set(id, setting) => self.set(id, setting),
             Op::Purge => self.purge(),
+            Op::Restore(step) => self.restore(step),
             Op::Keep(record) => self.keep(crate::Pin::decode(&record)?),
             // The command was proposed just before the cluster version was raised to have claims.
             Op::Erase(_) if self.has_claims => refuse(changed()),

@@ -7,7 +7,7 @@ use super::apply::TreeEditor;
 use super::model::TreeModel;
 use super::{
     rows, AddedClaim, Bundle, Claim, ClaimEnd, DormantSettings, Entry, EntryId, EntryKind, FolderForm,
-    FormerPlace, LeaderNote, LinkTerms, Remnant, ReplicationFactors, Retention, StoredCid,
+    FormerPlace, LeaderNote, LinkTerms, Remnant, ReplicationFactors, RestoreStep, Retention, StoredCid,
 };
 use crate::codec::{check_cid, to_peer, FORMAT_7};
 use crate::family::{self, CommandFamily, CommandTag, EncodedCommand};
@@ -168,6 +168,8 @@ pub enum Op {
         id: EntryId,
         index: u64,
     },
+    /// Needs [`version::HIDDEN_CLAIMS`].
+    Restore(RestoreStep),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -243,6 +245,7 @@ impl Op {
                 check_cid(&cid.0)
             }
             Op::Claim(_, claim) => claim.check(),
+            Op::Restore(step) => step.check(),
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
             Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
@@ -301,7 +304,7 @@ impl Op {
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES
             }
-            Op::Set(_, EntrySetting::CountedPreview(_)) => version::HIDDEN_CLAIMS,
+            Op::Restore(_) | Op::Set(_, EntrySetting::CountedPreview(_)) => version::HIDDEN_CLAIMS,
             _ => version::FILES,
         }
     }
@@ -363,9 +366,15 @@ impl CommandFamily for TreeChange {
     }
 
     fn needs_disk_space(&self) -> bool {
-        self.ops
-            .iter()
-            .any(|op| matches!(op, Op::Put { .. } | Op::Keep(_) | Op::Set(_, EntrySetting::Property(..))))
+        self.ops.iter().any(|op| {
+            matches!(
+                op,
+                Op::Put { .. }
+                    | Op::Keep(_)
+                    | Op::Restore(RestoreStep::Claim { .. })
+                    | Op::Set(_, EntrySetting::Property(..))
+            )
+        })
     }
 
     fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {

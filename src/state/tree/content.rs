@@ -6,7 +6,8 @@
 
 use super::apply::{refuse, TreeEditor};
 use super::{
-    rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors, StoredCid, DISCARDED,
+    rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors, RestoreLookup as _,
+    StoredCid, DISCARDED,
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
@@ -282,7 +283,7 @@ impl TreeEditor<'_> {
         let mut announcements = Vec::new();
         for cid in std::mem::take(&mut self.dirty_pins).into_keys() {
             let Some(mut claims) = Claims::load(self.txn, &cid)? else { continue };
-            if !self.txn.needs(&cid)? {
+            if self.txn.restore_claim(&cid)?.is_none() && !self.txn.needs(&cid)? {
                 claims.shares.files = None;
             }
             claims.needs_label = self.relabelled.contains(&cid);

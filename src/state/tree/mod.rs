@@ -18,6 +18,7 @@
 //! | `former_access` | the permissions that a folder had at the time of a move |
 //! | `attributes` | the times and modes that an append-only token has overwritten |
 //! | `preview` | how previews count towards a quota |
+//! | `restore` | the claims of restores |
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
 //! | `succession` | whether an entry continues another |
@@ -60,6 +61,7 @@ mod preview;
 mod read;
 mod readers;
 mod release;
+mod restore;
 mod retention;
 mod rows;
 mod succession;
@@ -89,7 +91,8 @@ pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
 pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
-pub use readers::opens_wider;
+pub use readers::{narrowed, opens_wider};
+pub use restore::{RestoreClaim, RestoreId, RestoreLookup, RestoreStep, UnfinishedRestore};
 pub use retention::{Remnant, Retention};
 pub use rows::LeaderNote;
 pub(super) use rows::{ask_for_check, ask_for_paths, ask_for_review, begin_upgrade};

@@ -17,7 +17,7 @@ pub fn opens_wider(from: Option<&FolderAccess>, to: Option<&FolderAccess>) -> bo
 }
 
 /// The intersection of two permissions, with the owner of `then`.
-pub(super) fn narrowed(then: Option<FolderAccess>, now: Option<&FolderAccess>) -> Option<FolderAccess> {
+pub fn narrowed(then: Option<FolderAccess>, now: Option<&FolderAccess>) -> Option<FolderAccess> {
     if now.is_none() || then.as_ref() == now {
         return then;
     }

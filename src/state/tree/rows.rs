@@ -9,6 +9,9 @@
 //! | `t/a`, CID, inverted id | the [`AddedRow`](super::AddedRow) of an added entry |
 //! | `t/b`, CID | the [`Bundle`](super::Bundle) of pins that keep the entries which name this CID |
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
+//! | `t/x`, restore | the [`UnfinishedRestore`](super::UnfinishedRestore) |
+//! | `t/y`, CID | its [`RestoreClaim`](super::RestoreClaim) |
+//! | `t/z`, id | the format: a restore has brought back this link, or this entry's public mark |
 //! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
 //! | `t/l`, line, id | nothing: this link follows a version of that file |
 //! | `t/m`, log index, id | the [`FormerPlace`](super::FormerPlace) of an entry that was moved |
@@ -34,6 +37,9 @@ pub(super) const SPLIT: &[u8] = b"t/s";
 pub(super) const LINK: &[u8] = b"t/l";
 pub(super) const MOVED: &[u8] = b"t/m";
 pub(super) const ATTRIBUTES: &[u8] = b"t/o";
+pub(super) const RESTORE: &[u8] = b"t/x";
+pub(super) const RESTORE_CLAIM: &[u8] = b"t/y";
+pub(super) const RESTORED_SHARING: &[u8] = b"t/z";
 
 pub(super) type Row = (Vec<u8>, Vec<u8>);
 

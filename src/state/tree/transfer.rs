@@ -6,7 +6,7 @@
 
 use super::{
     Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
-    Retention, StoredCid, Tree, Viewer, REMOVED, ROOT,
+    RestoreLookup as _, Retention, StoredCid, Tree, Viewer, REMOVED, ROOT,
 };
 use crate::{Pin, PinReader};
 use pinfold_base::clock::Timestamp;
@@ -128,7 +128,7 @@ impl Tree {
     /// moved out of it.
     pub fn shows(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
         if *viewer == Viewer::Board || pin.has_open_claim() {
-            return Ok(true);
+            return Ok(!self.is_only_restored(pin)?);
         }
         let (mut sees_some, mut sees_all) = (false, true);
         let is_shown = self.any_user(&pin.cid, |path| {

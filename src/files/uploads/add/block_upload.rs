@@ -50,7 +50,7 @@ impl BlockUpload {
     }
 
     /// Starts an upload that goes only to the holders of an existing pin.
-    pub(crate) fn beside(service: &Arc<FileService>, pin: &Pin) -> Result<BlockUpload> {
+    pub fn beside(service: &Arc<FileService>, pin: &Pin) -> Result<BlockUpload> {
         let mut holders = service.metrics.alive();
         holders.retain(|peer| pin.is_allocated_to(peer));
         let options = Box::new(PinOptions::of(pin.clone()));

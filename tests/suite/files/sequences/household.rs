@@ -5,6 +5,7 @@
 //! Each content has a unique size, which identifies it in listings.
 
 mod leaks;
+mod restores;
 mod stops;
 
 use super::{try_seeds, Failure};

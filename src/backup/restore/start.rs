@@ -1,0 +1,59 @@
+//! Tells the cluster that a restore begins, so that it gets claims of its own.
+
+use super::{RestoreOptions, Restorer};
+use crate::reading::SavedBackup;
+use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::form::body_from;
+use pinfold_client::progress::Progress;
+use pinfold_cluster::backup::RestoreStart;
+use pinfold_files::TreeRules;
+use pinfold_state::tree::RestoreId;
+use serde_json::json;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::io::Cursor;
+
+/// A stream before 0.12 says only at its end what it is, so all of those share an id.
+fn restore_id(saved: Option<&SavedBackup>, options: &RestoreOptions) -> RestoreId {
+    let snapshot = saved.and_then(|saved| saved.manifest.as_ref()).map(|manifest| &manifest.snapshot);
+    let backup = snapshot.map(|snapshot| (&snapshot.cluster, snapshot.applied, snapshot.taken.unix_nanos()));
+    BuildHasherDefault::<DefaultHasher>::new().hash_one((backup, &options.only))
+}
+
+/// The rules that say whose backup it is.
+pub(super) fn origin_of(saved: Option<&SavedBackup>) -> TreeRules {
+    let snapshot = saved.and_then(|saved| saved.manifest.as_ref()).map(|manifest| &manifest.snapshot);
+    let (cluster, ancestors) =
+        snapshot.map(|snapshot| (snapshot.cluster.clone(), snapshot.ancestors.clone())).unwrap_or_default();
+    TreeRules { cluster, ancestors, ..TreeRules::default() }
+}
+
+impl Restorer<'_> {
+    /// Does nothing the second time, or with a board before 0.25.
+    pub(super) fn start(&mut self, saved: Option<&SavedBackup>) -> Outcome {
+        if !self.has_plans || std::mem::replace(&mut self.has_started, true) {
+            return Ok(());
+        }
+        let id = restore_id(saved, self.options);
+        let (path, rules) = (
+            format!("/restore/begin?restore={id}"),
+            TreeRules { dry_run: self.options.dry_run, ..origin_of(saved) },
+        );
+        let body = body_from(
+            Box::new(Cursor::new(json!(rules).to_string())),
+            "the request",
+            Progress::none().counter(),
+        )?;
+        let mut answer = self.client.upload(&path, body)?;
+        while let Some(line) = answer.next_line()? {
+            match serde_json::from_slice(&line)
+                .map_err(|error| Failure::Transport(format!("unexpected answer to POST {path}: {error}")))?
+            {
+                RestoreStart::Cluster { has_claims, is_own } => {
+                    (self.rules.restore, self.permission.is_own) = (has_claims.then_some(id), is_own)
+                }
+                RestoreStart::Stored(cid) => self.findings.add_whole(&cid.0),
+            }
+        }
+        Ok(())
+    }
+}

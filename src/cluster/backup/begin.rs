@@ -1,0 +1,67 @@
+//! The first step of a restore: what the cluster can do, and how far an earlier run has come.
+
+use super::BackupService;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::PinMode;
+use pinfold_base::Result;
+use pinfold_files::TreeRules;
+use pinfold_peer::principal::Principal;
+use pinfold_state::tree::{RestoreId, RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::{version, Pin};
+use serde::{Deserialize, Serialize};
+
+/// A line of the answer to `POST /restore/begin`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RestoreStart {
+    Cluster {
+        /// False while a board runs a release before 0.25.
+        has_claims: bool,
+        /// Whether the backup is of this cluster.
+        is_own: bool,
+    },
+    /// An earlier run has brought back all the content of this pin.
+    Stored(StoredCid),
+}
+
+impl BackupService {
+    #[boxed]
+    pub async fn begin_restore(
+        &self,
+        by: Principal,
+        id: RestoreId,
+        rules: &TreeRules,
+    ) -> Result<BoxStream<'static, Result<RestoreStart>>> {
+        by.check_admin("restore")?;
+        let (files, tree) = (self.files.view(by), self.local.tree());
+        let has_claims = self.local.cluster_version() >= version::HIDDEN_CLAIMS;
+        let first =
+            stream::iter([Ok(RestoreStart::Cluster { has_claims, is_own: files.is_own_backup(rules)? })]);
+        if !has_claims || rules.dry_run {
+            return Ok(first.boxed());
+        }
+        files.renew_restore(id).await?;
+        let has_begun = tree.restores()?.iter().any(|(known, restore)| *known == id && restore.pins > 0);
+        // The CIDs may be those of private files.
+        if !has_begun || *files.viewer() != Viewer::Board {
+            return Ok(first.boxed());
+        }
+        let claimed = move |pin: &Pin| {
+            tree.restore_claim(&pin.cid)
+                .ok()?
+                .filter(|claim| claim.restore == id && pin.mode == PinMode::Recursive)
+                .map(|_| StoredCid(pin.cid))
+        };
+        let pages = self.pins.pins_with_copies(&[], claimed).await?;
+        let stored = pages.map_ok(|page| {
+            stream::iter(
+                page.into_iter()
+                    .filter(|(_, copies)| copies.there > 0)
+                    .map(|(cid, _)| Ok(RestoreStart::Stored(cid))),
+            )
+        });
+        Ok(first.chain(stored.try_flatten()).boxed())
+    }
+}

@@ -1,0 +1,66 @@
+//! Keeps the content of files under the restore's own claims, until their entries are back.
+
+use super::{PendingLine, PinRestore};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::PinMode;
+use pinfold_base::{Error, Result};
+use pinfold_state::tree::{Lookup as _, RestoreClaim, RestoreLookup as _};
+use pinfold_state::Pin;
+use std::time::Duration;
+
+const RENEW_AFTER: Duration = Duration::from_secs(3_600);
+
+impl PinRestore {
+    /// Refuses to go on with a restore that was discarded, and keeps a long one from counting as abandoned.
+    #[boxed]
+    pub(super) async fn renew(&self) -> Result<()> {
+        let Some(id) = self.rules.restore else { return Ok(()) };
+        match self.service.local.tree().restores()?.into_iter().find(|(known, _)| *known == id) {
+            None => Err(Error::conflict("the restore was discarded meanwhile: run it again")),
+            Some((_, restore))
+                if Timestamp::from_unix_nanos(restore.renewed).plus(RENEW_AFTER) < Timestamp::now() =>
+            {
+                self.files.renew_restore(id).await
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Takes the lines that are to get no pin of their own out of `lines`. Returns the accepted ones.
+    #[boxed]
+    pub(super) async fn claim(&mut self, lines: &mut Vec<PendingLine>) -> Result<Vec<PendingLine>> {
+        let Some(restore) = self.rules.restore else { return Ok(Vec::new()) };
+        let (tree, is_provisional) = (self.service.local.tree(), self.rules.provisional);
+        let (mut accepted, mut waiting, mut claims) = (Vec::new(), Vec::new(), Vec::new());
+        for line in lines.extract_if(.., |line| is_provisional || line.pin.is_only_filed()) {
+            let existing = line.existing.as_ref().filter(|_| !line.is_interim);
+            if existing.is_some_and(|old| old.mode == PinMode::Recursive) && tree.needs(&line.pin.cid)? {
+                self.report.unchanged += 1;
+                accepted.push(line);
+                continue;
+            }
+            let pin =
+                Pin { allocations: existing.unwrap_or(&line.pin).allocations.clone(), ..line.pin.clone() };
+            if let Err(error) = pin.check() {
+                self.fail(&[line], &error);
+                continue;
+            }
+            let bytes = tree.restore_claim(&pin.cid)?.map_or(0, |known| known.bytes).max(line.bytes);
+            claims.push((
+                pin,
+                RestoreClaim { restore, bytes, was_public: line.is_public && self.rules.public },
+            ));
+            waiting.push(line);
+        }
+        for (line, refusal) in waiting.into_iter().zip(self.files.claim_restored(claims).await?) {
+            if let Some(error) = refusal {
+                self.fail(&[line], &error);
+                continue;
+            }
+            *if line.is_new() { &mut self.report.added } else { &mut self.report.unchanged } += 1;
+            accepted.push(line);
+        }
+        Ok(accepted)
+    }
+}

@@ -1,0 +1,93 @@
+//! Takes and ends the [claims of restores](pinfold_state::tree::RestoreClaim).
+
+use crate::Files;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::runtime::boxed;
+use pinfold_base::{runtime, Error, Result};
+use pinfold_state::tree::{
+    Lookup as _, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep, StoredCid,
+};
+use pinfold_state::{Command, Pin};
+use std::time::Duration;
+
+/// How long an abandoned restore keeps its claims.
+pub const RESTORE_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+impl Files {
+    #[boxed]
+    pub async fn renew_restore(&self, id: RestoreId) -> Result<()> {
+        self.principal.check_admin("restore")?;
+        self.commit(vec![Op::Restore(RestoreStep::Renew(id))]).await
+    }
+
+    /// Keeps content that the holders of these pins have stored. Returns each pin's refusal, if any.
+    #[boxed]
+    pub async fn claim_restored(&self, pins: Vec<(Pin, RestoreClaim)>) -> Result<Vec<Option<Error>>> {
+        self.principal.check_admin("restore")?;
+        let (mut pins, mut refusals) = (pins.into_iter().peekable(), Vec::new());
+        while pins.peek().is_some() {
+            let (mut batch, mut sizes) = (OpBatch::default(), Vec::new());
+            while let Some((pin, claim)) = pins.next_if(|_| !batch.is_full()) {
+                batch.push([Op::Restore(RestoreStep::Claim { claim, record: pin.encode() })]);
+                sizes.push(1);
+            }
+            refusals.extend(self.commit_each(batch.take(), sizes).await?);
+        }
+        Ok(refusals)
+    }
+
+    /// Ends a restore, and calls `freed` with each pin that goes with it. If it `is_complete`, the other pins
+    /// get their public marks back.
+    #[boxed]
+    pub async fn end_restore(
+        &self,
+        id: RestoreId,
+        is_complete: bool,
+        freed: &mut (dyn FnMut(StoredCid) + Send),
+    ) -> Result<()> {
+        self.principal.check_admin("end a restore")?;
+        let (mut after, mut batch, mut has_released) = (None, OpBatch::default(), false);
+        loop {
+            let tree = self.tree.clone();
+            let page =
+                runtime::unblock(move || tree.restore_claims(after.as_ref(), Command::MAX_BATCH)).await?;
+            let Some((last, _)) = page.last() else { break };
+            after = Some(*last);
+            for (cid, claim) in page.into_iter().filter(|(_, claim)| claim.restore == id) {
+                let pin = || self.service.local.find(&cid);
+                if !self.tree.needs(&cid)? {
+                    pin()?.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
+                } else if is_complete && claim.was_public && pin()?.is_some_and(|pin| pin.mark().is_none()) {
+                    self.mark_pin(cid, true).await?;
+                }
+                has_released = true;
+                self.push(&mut batch, vec![Op::Restore(RestoreStep::Release(id, StoredCid(cid)))]).await?;
+            }
+        }
+        batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(has_released.then_some(Op::Review)));
+        self.commit(batch.take()).await
+    }
+
+    /// Gives up what unfinished restores have not put in place. Returns their number.
+    #[boxed]
+    pub async fn discard_restores(&self) -> Result<usize> {
+        let restores = self.tree.restores()?;
+        for (id, _) in &restores {
+            self.end_restore(*id, false, &mut drop).await?;
+            self.audit("discarded an unfinished restore").await;
+        }
+        Ok(restores.len())
+    }
+
+    #[boxed]
+    pub(crate) async fn expire_restores(&self) -> Result<()> {
+        for (id, restore) in self.tree.restores()? {
+            let end = Timestamp::from_unix_nanos(restore.renewed).plus(RESTORE_KEPT_FOR);
+            if end <= Timestamp::now() && end <= self.service.local.confirmed_time().await? {
+                self.end_restore(id, false, &mut drop).await?;
+                log::info!(target: "cluster", "discarded a restore that was abandoned a week ago");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,203 @@
+//! The claims of restores. They keep content until its entries are back, and show it to nobody. See decision
+//! 42. From [`version::HIDDEN_CLAIMS`](crate::version::HIDDEN_CLAIMS) on.
+//!
+//! Such a claim counts towards the files' [share](crate::ClaimShares) of a pin. These types are serialized as
+//! is, so their fields must not change.
+
+use super::apply::{refuse, TreeEditor};
+use super::{rows, EntryId, Lookup, StoredCid};
+use crate::claims::{ClaimShare, Claims};
+use crate::codec::{check_cid, FORMAT_19};
+use crate::store::record;
+use crate::transaction::ApplyResult;
+use crate::{Event, Pin};
+use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+const MAX_RESTORES: usize = 64;
+
+/// The same for every run that restores the same things from the same backup.
+pub type RestoreId = u64;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestoreStep {
+    /// Starts a restore, or notes that it is still running.
+    Renew(RestoreId),
+    /// Keeps the pin of this record, in place of any other restore.
+    Claim { claim: RestoreClaim, record: Vec<u8> },
+    /// Ends a claim, if it is still this restore's.
+    Release(RestoreId, StoredCid),
+    /// Forgets a restore that has no claims left.
+    End(RestoreId),
+    /// Notes that a link, or an entry's public mark, has come back. If it is missing later, it was ended here.
+    NoteShared(EntryId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreClaim {
+    pub restore: RestoreId,
+    pub bytes: u64,
+    /// Whether the pin is to be marked public once its entries are back.
+    pub was_public: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnfinishedRestore {
+    /// When it was last at work, in nanoseconds since 1970.
+    pub renewed: i64,
+    pub pins: u64,
+    pub bytes: u64,
+}
+
+fn restore_key(id: RestoreId) -> Vec<u8> {
+    [rows::RESTORE, &id.to_be_bytes()].concat()
+}
+
+fn claim_key(cid: &Cid) -> Vec<u8> {
+    [rows::RESTORE_CLAIM, &cid.to_bytes()].concat()
+}
+
+fn shared_key(id: EntryId) -> Vec<u8> {
+    [rows::RESTORED_SHARING, &id.to_be_bytes()].concat()
+}
+
+fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T> {
+    record::decode(FORMAT_19, row).map_err(|fault| fault.into_error("the record of a restore", Kind::Corrupt))
+}
+
+/// Reads what restores have recorded.
+pub trait RestoreLookup: Lookup {
+    fn restores(&self) -> Result<Vec<(RestoreId, UnfinishedRestore)>> {
+        self.rows(rows::RESTORE, b"", MAX_RESTORES)?
+            .iter()
+            .map(|(key, row)| Ok((rows::split_id(key)?.0, decode(row)?)))
+            .collect()
+    }
+
+    fn restore_claim(&self, cid: &Cid) -> Result<Option<RestoreClaim>> {
+        self.row(&claim_key(cid))?.as_deref().map(decode).transpose()
+    }
+
+    /// The next claims of all restores, in key order.
+    fn restore_claims(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<(Cid, RestoreClaim)>> {
+        let rows = self.rows(rows::RESTORE_CLAIM, &after.map(Cid::to_bytes).unwrap_or_default(), limit)?;
+        rows.iter().map(|(key, row)| Ok((rows::split_cid(key)?, decode(row)?))).collect()
+    }
+
+    /// Whether nothing but a restore keeps a pin.
+    fn is_only_restored(&self, pin: &Pin) -> Result<bool> {
+        Ok(pin.is_only_filed() && self.restore_claim(&pin.cid)?.is_some() && !self.needs(&pin.cid)?)
+    }
+
+    /// See [`RestoreStep::NoteShared`].
+    fn was_shared_again(&self, id: EntryId) -> Result<bool> {
+        Ok(self.row(&shared_key(id))?.is_some())
+    }
+}
+
+impl<L: Lookup> RestoreLookup for L {}
+
+impl RestoreStep {
+    pub(super) fn check(&self) -> Result<()> {
+        match self {
+            RestoreStep::Claim { record, .. } => {
+                Pin::decode(record).map(drop).map_err(|error| Error::invalid(error.message()))
+            }
+            RestoreStep::Release(_, cid) => check_cid(&cid.0),
+            RestoreStep::Renew(_) | RestoreStep::End(_) | RestoreStep::NoteShared(_) => Ok(()),
+        }
+    }
+}
+
+impl TreeEditor<'_> {
+    pub(super) fn restore(&mut self, step: RestoreStep) -> ApplyResult<()> {
+        match step {
+            RestoreStep::Renew(id) => {
+                let known = self.unfinished(id)?;
+                if known.is_none() && self.txn.restores()?.len() >= MAX_RESTORES {
+                    return refuse(Error::too_large(format!(
+                        "{MAX_RESTORES} restores are unfinished: end them with `pinfold restore --discard`"
+                    )));
+                }
+                // A board that shares everything has to go by its list from now on.
+                self.events.extend(known.is_none().then_some(Event::TrustChanged));
+                Ok(self.put_unfinished(
+                    id,
+                    UnfinishedRestore { renewed: self.at.unwrap_or_default(), ..known.unwrap_or_default() },
+                )?)
+            }
+            RestoreStep::Claim { claim, record } => self.claim_for_restore(claim, Pin::decode(&record)?),
+            RestoreStep::Release(id, StoredCid(cid)) => match self.txn.restore_claim(&cid)? {
+                Some(claim) if claim.restore == id => Ok(self.set_restore_claim(&cid, Some(claim), None)?),
+                _ => Ok(()),
+            },
+            RestoreStep::End(id) if self.unfinished(id)?.is_some_and(|restore| restore.pins == 0) => {
+                // Blocks may have arrived that never got a claim.
+                crate::private_garbage::note(self.txn)?;
+                self.events.push(Event::TrustChanged);
+                Ok(self.txn.replace(restore_key(id), None)?)
+            }
+            RestoreStep::End(_) => Ok(()),
+            RestoreStep::NoteShared(id) => Ok(self.txn.replace(shared_key(id), Some(vec![FORMAT_19]))?),
+        }
+    }
+
+    fn claim_for_restore(&mut self, claim: RestoreClaim, mut new: Pin) -> ApplyResult<()> {
+        if self.unfinished(claim.restore)?.is_none() {
+            return refuse(Error::not_found("the restore was discarded meanwhile: run it again"));
+        }
+        let cid = new.cid;
+        new.set_mark(new.private_mark());
+        match Claims::load(self.txn, &cid)? {
+            Some(claims) if !self.txn.is_only_restored(&claims.record)? => self.keep(new)?,
+            known => {
+                let mut pin =
+                    Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new };
+                if let Some(mut claims) = known {
+                    claims.add_holders(&pin.allocations);
+                    claims.shares.files = Some(ClaimShare::of(&pin));
+                    pin.allocations = std::mem::take(&mut claims.record.allocations);
+                    claims.record = pin;
+                    claims.store(self.txn)?;
+                } else {
+                    self.txn.put_pin(&pin)?;
+                }
+                self.announced.insert(cid);
+            }
+        }
+        Ok(self.set_restore_claim(&cid, self.txn.restore_claim(&cid)?, Some(claim))?)
+    }
+
+    fn set_restore_claim(
+        &mut self,
+        cid: &Cid,
+        old: Option<RestoreClaim>,
+        new: Option<RestoreClaim>,
+    ) -> Result<()> {
+        for (claim, apply) in [(old, u64::wrapping_sub as fn(u64, u64) -> u64), (new, u64::wrapping_add)] {
+            let Some(claim) = claim else { continue };
+            let known = self.unfinished(claim.restore)?.unwrap_or_default();
+            self.put_unfinished(
+                claim.restore,
+                UnfinishedRestore {
+                    pins: apply(known.pins, 1),
+                    bytes: apply(known.bytes, claim.bytes),
+                    ..known
+                },
+            )?;
+        }
+        self.dirty_pins.entry(*cid).or_default();
+        self.txn.replace(claim_key(cid), new.map(|claim| record::encode(FORMAT_19, &claim)))
+    }
+
+    fn unfinished(&self, id: RestoreId) -> Result<Option<UnfinishedRestore>> {
+        self.txn.row(&restore_key(id))?.as_deref().map(decode).transpose()
+    }
+
+    fn put_unfinished(&mut self, id: RestoreId, restore: UnfinishedRestore) -> Result<()> {
+        self.txn.replace(restore_key(id), Some(record::encode(FORMAT_19, &restore)))
+    }
+}

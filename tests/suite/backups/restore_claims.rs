@@ -1,0 +1,78 @@
+//! A restore that stops keeps what it has read, and shows it to nobody.
+
+use crate::support::clock::Clock;
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::logins::{open_to_users, Login};
+use serde_json::json;
+
+/// Returns a backup, and the CID of its file, for which a restore has stopped before it made the entry.
+fn stopped_restore() -> (Cluster, String, String) {
+    let mut cluster = Cluster::with(1, |_, config| {
+        open_to_users(config);
+        config["cluster"]["state_sync_interval"] = json!("200ms");
+    });
+    cluster.peers[0].split_batches();
+    let (peer, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    peer.add_user("ann", &[]);
+    let cid = peer.put("ann/diary", "dear diary");
+    peer.does(&["backup", "--content", &backup]);
+    peer.does(&["rm", "ann/diary"]);
+    peer.does(&["removed", "--empty"]);
+    assert!(!survives_a_collection(peer, &cid));
+    peer.stopping_after(2, || peer.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+    (cluster, backup, cid)
+}
+
+fn survives_a_collection(peer: &Peer, cid: &str) -> bool {
+    peer.does(&["ipfs", "gc"]);
+    Login::default().status(peer.proxy(), &format!("POST /api/v0/block/stat?offline=true&arg={cid}")) == 200
+}
+
+fn is_unfinished(peer: &Peer) -> bool {
+    String::from_utf8_lossy(&peer.ctl(&["overview"]).stdout).contains("an unfinished restore keeps 1")
+}
+
+#[test]
+fn a_stopped_restore_is_in_no_list_and_continues_without_reading_again() {
+    let (cluster, backup, cid) = stopped_restore();
+    let peer = &cluster.peers[0];
+    let reader = Login::named(peer, &["monitor", "--read-only"]);
+    for login in [&reader, &Login::default()] {
+        for list in ["/allocations", "/pins", "/pins/search", "/allocations?tree=true"] {
+            let (status, text) = login.ask(peer, &format!("GET {list}"), "");
+            assert!(status < 300 && !text.contains(&cid), "{list}: {text}");
+        }
+    }
+    assert_eq!(reader.status(peer.rest(), &format!("GET /ipfs/{cid}")), 403);
+    peer.wait_status(&cid, "pinned", 1);
+    assert!(survives_a_collection(peer, &cid) && is_unfinished(peer));
+    crate::support::damage::overwrite(std::path::Path::new(&backup), b"dear diary");
+    peer.does(&["restore", &backup]);
+    assert!(peer.read("ann/diary") == "dear diary" && !is_unfinished(peer));
+    peer.does(&["rm", "ann/diary"]);
+    peer.does(&["removed", "--empty"]);
+    assert!(!survives_a_collection(peer, &cid));
+}
+
+#[test]
+fn a_stopped_restore_can_be_discarded() {
+    let (cluster, _, cid) = stopped_restore();
+    let peer = &cluster.peers[0];
+    assert_eq!(peer.does(&["restore", "--discard"]), "discarded 1 unfinished restore");
+    assert!(!survives_a_collection(peer, &cid) && !is_unfinished(peer));
+}
+
+#[test]
+fn a_stopped_restore_ends_after_a_week() {
+    let (mut cluster, _, cid) = stopped_restore();
+    let Some(clock) = Clock::new(&cluster.path("")) else { return };
+    let peer = &mut cluster.peers[0];
+    peer.kill();
+    clock.start(peer);
+    clock.set(6 * 24 * 3_600);
+    peer.wait_rounds("tree-expiry", 2);
+    assert!(survives_a_collection(peer, &cid));
+    clock.set(8 * 24 * 3_600);
+    becomes(false, || survives_a_collection(peer, &cid));
+}

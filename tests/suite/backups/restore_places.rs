@@ -1,0 +1,115 @@
+//! A restore works with the boards that are there, and its preview says how.
+
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::dice::Dice;
+use serde_json::{json, Value};
+
+const MEGABYTE: usize = 1_000_000;
+
+/// Boards with these many megabytes each. If it `is_distant`, the last one is in a zone of its own.
+fn boards(sizes: &[usize], is_distant: bool) -> Cluster {
+    let cluster = Cluster::with(sizes.len(), |n, config| {
+        config["ipfs_connector"]["embedded"]["storage_max"] = json!(format!("{}MB", sizes[n]))
+    });
+    if let [first, .., last] = &cluster.peers[..] {
+        if is_distant {
+            first.does(&["peers", "zone", &last.id(), "cottage"]);
+        }
+    }
+    cluster.peers[0].wait_candidates(sizes.len());
+    cluster
+}
+
+fn put(peer: &Peer, folder: &str, copies: &str, bytes: usize) -> String {
+    peer.does(&["mkdir", folder]);
+    peer.does(&["copies", folder, copies]);
+    peer.put(
+        &format!("{folder}/file"),
+        Vec::from_iter((0..bytes.div_ceil(1_000)).map(|n| format!("{folder}{n:990}"))).concat(),
+    )
+}
+
+fn backup_of(cluster: &Cluster) -> String {
+    let backup = cluster.local("backup", &[]);
+    cluster.peers[0].does(&["backup", "--content", &backup]);
+    backup
+}
+
+/// Restores a backup, and checks that the preview has foretold the result.
+fn restore_as_previewed(peer: &Peer, backup: &str) -> (i32, Value) {
+    let (preview, (code, result)) =
+        (peer.report(&["restore", "--dry-run", backup]).1, peer.report(&["restore", backup]));
+    let gist = |report: &Value| {
+        let files = report["missing"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter_map(|line| Some(line.as_str()?.split_once("/file")?.0.to_owned()));
+        (
+            report["entries"].clone(),
+            Vec::from_iter(files),
+            report["notes"].to_string().contains("too few boards"),
+        )
+    };
+    assert_eq!(gist(&preview), gist(&result), "{preview}\n{result}");
+    (code, result)
+}
+
+#[test]
+fn one_new_board_takes_everything_and_a_second_gets_its_copies() {
+    let (old, new) = (Cluster::of(2), Cluster::of(1));
+    let cids = [put(&old.peers[0], "Photos", "2", 100), put(&old.peers[0], "Site", "2", 100)];
+    old.peers[0].does(&["pin", "add", "-r=2", &cids[1]]);
+    let peer = &new.peers[0];
+    let (code, report) = restore_as_previewed(peer, &backup_of(&old));
+    assert!(code == 0 && report["notes"].to_string().contains("all copies of 2 pins"), "{report}");
+    let mut second =
+        Peer::init(new.path("second"), "second", peer.config()["cluster"]["secret"].as_str().unwrap());
+    second.start(&["daemon", "--bootstrap", &peer.address()]);
+    for cid in cids {
+        peer.wait_status(&cid, "pinned", 2);
+    }
+}
+
+#[test]
+fn a_folder_goes_to_another_zone_if_it_fits_only_there() {
+    let (old, new) = (Cluster::of(1), boards(&[8, 100], true));
+    put(&old.peers[0], "Films", "1", 12 * MEGABYTE);
+    let (code, report) = restore_as_previewed(&new.peers[0], &backup_of(&old));
+    assert_eq!(code, 0, "{report}");
+}
+
+#[test]
+fn a_preview_knows_what_a_quota_or_a_small_board_refuses() {
+    let (old, new) = (Cluster::of(1), boards(&[8], false));
+    put(&old.peers[0], "Films", "1", 12 * MEGABYTE);
+    put(&old.peers[0], "Notes", "1", 100);
+    new.peers[0].does(&["mkdir", "Notes"]);
+    crate::support::logins::Login::default().json(&new.peers[0], "PATCH /files/Notes", r#"{"quota":50}"#);
+    let (code, report) = restore_as_previewed(&new.peers[0], &backup_of(&old));
+    assert_eq!((code, report["missing"].as_array().unwrap().len()), (1, 2), "{report}");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn each_preview_matches_its_restore_on_fewer_smaller_and_distant_boards() {
+    let mut dice = Dice::new("restore_places");
+    for _ in 0..3 {
+        let old = Cluster::of(3);
+        for n in 0..5 {
+            put(
+                &old.peers[0],
+                &format!("folder{n}"),
+                dice.pick::<&str>(&["1", "2", "3"]),
+                *dice.pick(&[100, MEGABYTE, 25 * MEGABYTE]),
+            );
+        }
+        let backup = backup_of(&old);
+        for _ in 0..4 {
+            let sizes = Vec::from_iter((0..=dice.below(3)).map(|_| *dice.pick(&[20, 20, 200])));
+            let new = boards(&sizes, dice.one_in(2));
+            let (_, report) = restore_as_previewed(&new.peers[0], &backup);
+            assert!(!sizes.contains(&200) || report["entries"] == 10, "{sizes:?}: {report}");
+        }
+    }
+}
