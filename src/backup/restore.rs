@@ -197,7 +197,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
                 }
             }
         }
-        let is_settled = copies::wait(client, &awaited, &mut report)?;
+        let is_settled = copies::wait(client, &awaited, sent.total.short > 0, &mut report)?;
         let doubt = "any content that the cluster deleted during the restore: run the restore again";
         report.missing.extend((has_repinned && !is_settled).then(|| doubt.to_owned()));
     }

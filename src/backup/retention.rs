@@ -69,11 +69,12 @@ pub fn most_complete<'b>(backups: impl Iterator<Item = &'b KeptBackup>) -> Optio
 /// backup with content in the folder.
 fn last_good(backups: &[KeptBackup]) -> Vec<u64> {
     let has_own = most_complete(backups.iter().filter(|backup| backup.owner == BackupOwner::Own)).is_some();
-    let measures: [fn(&KeptBackup) -> Rank; 4] = [
+    let measures: [fn(&KeptBackup) -> Rank; 5] = [
         |backup| backup.lacking.map(|_| (Reverse(0), backup.number)),
         KeptBackup::completeness,
         |backup| backup.has_everybody.then(|| backup.rank_even_without_content()),
-        |backup| backup.has_secrets.then(|| backup.rank_even_without_content()),
+        |backup| backup.completeness().filter(|_| backup.has_secrets),
+        |backup| backup.has_secrets.then_some((Reverse(0), backup.number)),
     ];
     let mut good = Vec::new();
     for owner in [BackupOwner::Own].into_iter().chain((!has_own).then_some(BackupOwner::TakenOver)) {
@@ -162,6 +163,7 @@ mod tests {
             ("ccff", Keep::Exactly(1), &[1, 3]),
             ("ccss", Keep::Exactly(1), &[1, 3]),
             ("llss", Keep::Exactly(1), &[1, 3]),
+            ("clls", Keep::Exactly(1), &[2]),
             ("ccdpp", Keep::Exactly(1), &[1, 4]),
             ("ddll", Keep::Exactly(1), &[3]),
             ("cdc", Keep::Exactly(1), &[1, 2]),

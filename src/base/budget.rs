@@ -19,8 +19,6 @@ const MIB: usize = 1 << 20;
 const MAX_WAITING_VISITORS: usize = 128;
 /// What each [`Consumer`] gets even when others have filled the budget: two uploads, or seven downloads.
 const SHARE: usize = 4 * MIB;
-/// Transfers are ended one by one, so that no more of them go than necessary.
-const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Identifies a user, token or link.
 pub type Consumer = u64;
@@ -40,7 +38,7 @@ impl Priority {
     /// The limit on total usage for a consumer who stays within their share.
     fn share_ceiling(self) -> usize {
         if self == Priority::User {
-            78 * MIB
+            110 * MIB
         } else {
             72 * MIB
         }
@@ -79,7 +77,6 @@ struct BudgetState {
     visitors: Vec<Waiter>,
     /// The part of `used` that each consumer holds; never 0.
     held: BTreeMap<Consumer, usize>,
-    last_eviction: Option<Instant>,
 }
 
 struct Waiter {
@@ -126,7 +123,15 @@ impl BudgetState {
         };
         let is_share =
             consumer.is_some() && own.saturating_add(more) <= SHARE && total <= priority.share_ceiling();
-        let fits = is_share || total <= priority.ceiling(held.saturating_add(more)) && is_next();
+        // One larger request may exceed the ceilings too. Visitors who are in its way have to leave instead.
+        let is_first = consumer.is_some()
+            && priority == Priority::User
+            && own < SHARE
+            && held == 0
+            && more <= MAX_RESERVATION
+            && self.used <= priority.ceiling(0)
+            && self.used_by_visitors + more <= Priority::Visitor.ceiling(0);
+        let fits = is_share || is_first || total <= priority.ceiling(held.saturating_add(more)) && is_next();
         if fits {
             self.add(consumer, more);
             self.used_by_visitors += priority.for_visitor(more);
@@ -166,7 +171,6 @@ impl MemoryBudget {
             users: Vec::new(),
             visitors: Vec::new(),
             held: BTreeMap::new(),
-            last_eviction: None,
         }))
     }
 
@@ -254,20 +258,6 @@ impl Reservation {
         self.consumer
     }
 
-    /// Whether this transfer has to end: its consumer has a share even without it, and another has waited this
-    /// long for theirs.
-    pub fn is_evicted(&self, min_wait: Duration) -> bool {
-        let mut state = self.budget.0.lock();
-        let is_evicted = self.bytes > 0
-            && state.held_by(self.consumer) >= self.bytes + SHARE
-            && state.last_eviction.is_none_or(|last| last.elapsed() >= EVICTION_INTERVAL)
-            && state.deprived(self.consumer).any(|user| user.since.elapsed() >= min_wait);
-        if is_evicted {
-            state.last_eviction = Some(Instant::now());
-        }
-        is_evicted
-    }
-
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -348,16 +338,16 @@ mod tests {
         static OWN: MemoryBudget = MemoryBudget::new();
         let at_once =
             |consumer, priority| OWN.reserve(Some(consumer), priority, 2 * MIB).now_or_never().flatten();
-        let mut greedy = Vec::from_iter(std::iter::from_fn(|| at_once(1, User)));
+        let greedy = Vec::from_iter(std::iter::from_fn(|| at_once(1, User)));
         assert_eq!(greedy.len(), 30);
-        let [mut more, mut large] = [(1, 2 * MIB), (2, 20 * MIB)]
+        let [mut more, large, mut next] = [(1, 2 * MIB), (2, 20 * MIB), (4, 20 * MIB)]
             .map(|(consumer, bytes)| OWN.reserve(Some(consumer), User, bytes).boxed());
-        assert!((&mut more).now_or_never().is_none() && !greedy[0].is_evicted(Duration::ZERO));
+        assert!((&mut more).now_or_never().is_none());
         assert!([at_once(2, User), at_once(3, Visitor)].iter().all(Option::is_some));
-        assert!((&mut large).now_or_never().is_none());
-        assert!(!greedy[0].is_evicted(Duration::MAX) && greedy[0].is_evicted(Duration::ZERO));
-        greedy.truncate(20);
-        assert!(more.now_or_never().is_none() && large.now_or_never().is_some());
+        let large = large.now_or_never().flatten().unwrap();
+        assert!((&mut next).now_or_never().is_none() && at_once(5, User).is_some());
+        drop(large);
+        assert!(more.now_or_never().is_none() && next.now_or_never().is_some());
         drop(greedy);
         assert!(OWN.0.lock().held.is_empty());
     }

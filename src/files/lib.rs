@@ -42,7 +42,8 @@ pub mod uploads;
 
 pub(crate) use dag::{entry_of, folder_body};
 pub use import::{
-    ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry, TreeReport, TreeRules, RESTORE_KEPT_FOR,
+    mark_id, ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry, TreeReport, TreeRules,
+    RESTORE_KEPT_FOR,
 };
 pub use links::to_files::LinkOptions;
 pub(crate) use links::to_pins::link_to_pin;
@@ -97,6 +98,8 @@ pub struct Files {
     fixed_time: Option<i64>,
     /// Whether one of the leader's jobs is acting, and not a request.
     is_background: bool,
+    /// Whether content that is removed or marked private counts as private in links.
+    hides_unpublished: bool,
 }
 
 /// The file tree and its uploads. [`FileService::view`] gives it to one caller.
@@ -159,6 +162,7 @@ impl FileService {
             moves: Arc::default(),
             fixed_time: None,
             is_background: false,
+            hides_unpublished: false,
         }
     }
 }

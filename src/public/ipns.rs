@@ -28,7 +28,12 @@ const DATA: u64 = 9;
 
 /// A name in base58, or as the CID of a key.
 pub fn parse(text: &str) -> Option<PeerId> {
-    text.parse().ok().or_else(|| of_hash(&exact_cid(text).ok().filter(is_key)?))
+    // Decoding base58 takes quadratic time.
+    const LONGEST_ID: usize = 100;
+    (text.len() <= LONGEST_ID)
+        .then(|| text.parse().ok())
+        .flatten()
+        .or_else(|| of_hash(&exact_cid(text).ok().filter(is_key)?))
 }
 
 pub fn of_hash(cid: &Cid) -> Option<PeerId> {

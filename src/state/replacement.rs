@@ -63,6 +63,8 @@ pub struct Replacement {
     pub expires: Option<i64>,
     /// The added entry that was replaced, if it was one.
     pub entry: Option<EntryId>,
+    /// The entry is restricted. It stays in Removed meanwhile, since its readers are recorded nowhere else.
+    pub is_hidden: bool,
 }
 
 impl PinRequest {
@@ -94,6 +96,7 @@ impl Pin {
                 successor: request.successor()?,
                 expires: request.expires(),
                 entry: request.entry(),
+                is_hidden: request.has_flag(HIDDEN_KEY),
             })
         })
     }
@@ -104,8 +107,17 @@ impl Pin {
     }
 
     /// Whether its plain pin is a direct one, although the record is recursive for a replaced claim.
-    pub(super) fn is_direct_later(&self) -> bool {
+    pub fn is_direct_later(&self) -> bool {
         !self.only_requested && self.requests.iter().any(|request| request.has_flag(DIRECT_KEY))
+    }
+
+    /// The mode that its plain pin has asked for.
+    pub fn own_mode(&self) -> PinMode {
+        if self.is_direct_later() {
+            PinMode::Direct
+        } else {
+            self.mode
+        }
     }
 
     /// Whether it is recursive for more than replaced claims, and so refuses a direct pin.
@@ -249,7 +261,9 @@ impl FormerClaim {
             },
             // Nothing would end the mark if the folder were restricted later.
             share: ClaimShare {
-                public: if path.node.folder == ROOT && !is_hidden {
+                public: if is_hidden {
+                    mark_in(&added.metadata).filter(|is_public| !is_public)
+                } else if path.node.folder == ROOT {
                     mark_in(&added.metadata)
                 } else {
                     Some(false)

@@ -189,10 +189,6 @@ impl CommandFamily for RaiseVersion {
             super::tree::ask_for_check(txn)?;
             super::tree::ask_for_paths(txn)?;
         }
-        // Earlier versions have not recorded it. A new cluster comes straight from the first.
-        if (MEMBER_VERSIONS..HIDDEN_CLAIMS).contains(&from) {
-            super::private_garbage::note(txn)?;
-        }
         Ok((Outcome::Done, Vec::new()))
     }
 }

@@ -1,6 +1,6 @@
 //! Serves a content path as a file, a directory page or blocks, with the matching cache headers.
 
-use super::absent::NoBlocks;
+use super::absent::VisibleBlocks;
 use super::page::{self, LinkBase};
 use super::path::{follow, GatewayPath, ResolvedNode};
 use super::redirects::{self, RuleMatch};
@@ -77,7 +77,7 @@ impl Gateway {
         };
         let reader = |fetch| match &ipfs {
             Some(ipfs) => ipfs.block_reader(fetch),
-            None => Ok(Arc::new(NoBlocks { fetch }) as _),
+            None => Ok(Arc::new(VisibleBlocks { files: files.clone(), fetch }) as _),
         };
         let requested = FormatRequest::of(request.query, request.headers);
         let cached = request.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());

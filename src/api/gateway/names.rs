@@ -10,6 +10,7 @@ use crate::query::Query;
 use crate::serving::conditions::judge;
 use crate::serving::form::{FormatRequest, ResponseFormat};
 use crate::serving::name::{disposition, given};
+use cid::Cid;
 use hyper::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind};
@@ -103,11 +104,21 @@ impl Gateway {
             .cluster
             .network()
             .target(ContentPath { root: ContentRoot::Ipns(name.to_owned()), names: Vec::new() }, false)
-            .await?;
+            .await;
         let files = self.cluster.files().view(principal(request.extensions()));
-        if !files.principal().is_anonymous() {
-            files.check_named(&target.root.to_string())?;
+        if files.principal().is_anonymous() {
+            // The name of an RSA key can also be a CID, and the error would say whether the cluster has that.
+            let may_be_content = exact_cid(name).is_ok_and(|cid| Cid::new_v0(*cid.hash()).is_ok());
+            return target.map_err(|error| {
+                if may_be_content {
+                    Error::not_found(format!("no record was found for {name}"))
+                } else {
+                    error
+                }
+            });
         }
+        let target = target?;
+        files.check_named(&target.root.to_string())?;
         Ok(target)
     }
 

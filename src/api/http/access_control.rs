@@ -164,9 +164,7 @@ impl AccessControl {
             return Err(AuthError { user: caller.map(|caller| caller.name()), ..error.into() });
         }
         let principal = self.principal(caller.as_deref(), headers, remote)?;
-        let memory = RequestMemory::of(request.extensions());
-        memory.charge_to(principal.actor());
-        request.body_mut().memory = memory.downgrade();
+        RequestMemory::of(request.extensions()).charge_to(principal.actor());
         request.extensions_mut().insert(principal);
         request.body_mut().lease = caller.clone().map(LoginLease::new);
         Ok(caller)

@@ -19,7 +19,7 @@
 //! It must never: change, hold back or drop any other byte of what the client sent.
 
 use super::long_query::{LineBudget, LineTail, LongQuery, SHOWN};
-use super::memory::{must_give_way, must_visitor_leave, WeakRequestMemory};
+use super::memory::{must_give_way, must_visitor_leave};
 use bytes::{Buf, Bytes};
 use futures::io::{AsyncRead, AsyncWrite};
 use parking_lot::Mutex;
@@ -61,8 +61,6 @@ pub(super) struct ConnectionState {
     opaque: AtomicBool,
     /// Whether its last request came from somebody who has not logged in.
     pub(super) is_visitor: AtomicBool,
-    /// The memory of the latest request.
-    pub(super) memory: parking_lot::Mutex<WeakRequestMemory>,
     idle_since: Mutex<Instant>,
     /// Since when the current request has been waiting for the client to send its body, and to read the
     /// response.
@@ -81,7 +79,6 @@ impl ConnectionState {
             in_flight: AtomicUsize::new(0),
             opaque: AtomicBool::new(false),
             is_visitor: AtomicBool::new(false),
-            memory: Default::default(),
             idle_since: Mutex::new(Instant::now()),
             waiting: [Mutex::default(), Mutex::default()],
             long_query: Mutex::default(),
@@ -471,8 +468,8 @@ impl DeadlineIo {
             return result;
         }
         let is_visitor = self.connection.is_visitor.load(Ordering::Relaxed);
-        if is_visitor && must_visitor_leave() || self.connection.memory.lock().check_share().is_err() {
-            return Poll::Ready(Err(timed_out("the client is slow, and a user needs its memory")));
+        if is_visitor && must_visitor_leave() {
+            return Poll::Ready(Err(timed_out("the visitor is slow, and a user needs its memory")));
         }
         while self.giving_way.poll(cx, || Instant::now() + STALL_TIMEOUT) {
             if must_give_way(is_visitor) {

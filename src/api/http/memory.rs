@@ -19,7 +19,7 @@ use pinfold_ipfs::unixfs::Chunker;
 use std::future::Future;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The block that is being sent and the end of the one before, or the pages of a listing.
@@ -41,8 +41,8 @@ const COPY: usize = 4 << 20;
 /// Long, because a user's own parallel transfers may be what they are waiting for.
 const USER_WAIT: Duration = Duration::from_secs(600);
 const VISITOR_WAIT: Duration = Duration::from_secs(30);
-/// Once a user has waited this long, others' transfers are cut off even if they are not stalled.
-const EVICT_AFTER: Duration = Duration::from_secs(10);
+/// Once a user has waited this long, visitors' transfers are cut off even if they are not stalled.
+const EVICT_VISITORS_AFTER: Duration = Duration::from_secs(10);
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("10");
 
 static WAITING_USERS: AtomicUsize = AtomicUsize::new(0);
@@ -64,7 +64,7 @@ pub(super) fn must_give_way(is_visitor: bool) -> bool {
 
 /// Whether the transfer of a visitor has to end, because it could keep a user waiting for hours.
 pub fn must_visitor_leave() -> bool {
-    WAITING_USERS.load(Ordering::Relaxed) > 0 && BUDGET.do_visitors_delay_a_user(EVICT_AFTER)
+    WAITING_USERS.load(Ordering::Relaxed) > 0 && BUDGET.do_visitors_delay_a_user(EVICT_VISITORS_AFTER)
 }
 
 /// `count * each`, saturating.
@@ -102,16 +102,6 @@ pub fn body_length(headers: &HeaderMap) -> u64 {
 #[derive(Clone)]
 pub struct RequestMemory(Arc<SharedMemory>);
 
-/// For what can outlive a request, such as its connection.
-#[derive(Debug, Default)]
-pub(super) struct WeakRequestMemory(Weak<SharedMemory>);
-
-impl WeakRequestMemory {
-    pub(super) fn check_share(&self) -> Result<()> {
-        self.0.upgrade().map_or(Ok(()), |memory| RequestMemory(memory).check_share())
-    }
-}
-
 struct SharedMemory {
     share: Mutex<MemoryShare>,
     blocks: BlockMemory,
@@ -146,23 +136,8 @@ impl RequestMemory {
         self.0.share.lock().priority = Priority::Visitor;
     }
 
-    pub(super) fn downgrade(&self) -> WeakRequestMemory {
-        WeakRequestMemory(Arc::downgrade(&self.0))
-    }
-
     pub(super) fn consumer(&self) -> Option<Consumer> {
         self.0.share.lock().reservation.consumer()
-    }
-
-    /// Ends a transfer whose user has so many that another gets no memory.
-    fn check_share(&self) -> Result<()> {
-        let is_evicted = WAITING_USERS.load(Ordering::Relaxed) > 0
-            && self.0.share.lock().reservation.is_evicted(EVICT_AFTER);
-        if is_evicted {
-            Err(self.refuse())
-        } else {
-            Ok(())
-        }
     }
 
     /// Resizes the reservation, if that is possible without waiting.

@@ -9,7 +9,6 @@
 
 use super::access::AccessFile;
 use super::auth::LoginLease;
-use super::memory::WeakRequestMemory;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
@@ -17,7 +16,8 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::{self, boxed, Timer};
+use pinfold_base::runtime::Timer;
+use pinfold_base::runtime::{self, boxed};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -98,7 +98,6 @@ pub struct Body {
     polled: bool,
     /// Makes the body fail when its sender's login ends.
     pub(super) lease: Option<LoginLease>,
-    pub(super) memory: WeakRequestMemory,
 }
 
 impl Body {
@@ -106,15 +105,7 @@ impl Body {
     /// the body is first asked for, so an unwanted body must not be drained.
     pub(super) fn new(inner: Incoming, silence: Duration, expects_continue: bool) -> Self {
         let inner = (!inner.is_end_stream()).then_some(inner);
-        Body {
-            inner,
-            silence,
-            timer: None,
-            expects_continue,
-            polled: false,
-            lease: None,
-            memory: WeakRequestMemory::default(),
-        }
+        Body { inner, silence, timer: None, expects_continue, polled: false, lease: None }
     }
 
     /// Whether the client sent no body at all.
@@ -150,12 +141,7 @@ impl Stream for Body {
         this.polled = true;
         loop {
             let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
-            if let Err(error) = this
-                .lease
-                .as_mut()
-                .map_or(Ok(()), |lease| lease.check(cx))
-                .and_then(|()| this.memory.check_share())
-            {
+            if let Some(Err(error)) = this.lease.as_mut().map(|lease| lease.check(cx)) {
                 // Dropping the body drains it, so that the client can read the error response.
                 drop(std::mem::take(this));
                 return Poll::Ready(Some(Err(error)));

@@ -589,7 +589,6 @@ async fn answer(
         }
     };
     running.0.is_visitor.store(memory.is_visitor(), Ordering::Relaxed);
-    *running.0.memory.lock() = memory.downgrade();
     memory.mark_refusal(&mut response);
     if running.0.is_opaque() {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -17,7 +17,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_cluster::PinOptions;
 use pinfold_files::PinView;
-use pinfold_state::PinMode;
+use pinfold_state::{PinMode, RequestId};
 use serde::Serialize;
 use std::future::Future;
 
@@ -97,13 +97,23 @@ impl Proxy {
             let view = self.files(call).pins()?;
             self.cluster.local().catch_up().await?;
             for cid in &cids {
-                if view.get(cid).await?.is_recursive_for_good() {
+                if view.get(cid).await?.own_mode() == PinMode::Recursive {
                     return Err(Error::conflict(format!("{cid} is pinned recursively")));
                 }
             }
         }
         let files = self.files(call);
-        together(cids.iter().map(|cid| files.unpin(*cid, None)).collect()).await?;
+        let unpin = |cid: Cid| {
+            let files = &files;
+            async move {
+                // The claim of a replaced pin is not the direct pin beside it.
+                if !recursive && files.pins()?.find(&cid)?.is_some_and(|pin| pin.is_direct_later()) {
+                    return files.end_request(RequestId { cid, id: 0 }).await;
+                }
+                files.unpin(cid, None).await.map(drop)
+            }
+        };
+        together(cids.iter().copied().map(unpin).collect()).await?;
         responses::answer(&pins(&cids))
     }
 

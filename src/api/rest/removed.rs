@@ -102,7 +102,7 @@ impl Rest {
         let to = Timestamp::parse(call.query.get("to").unwrap_or_default()).context("to")?;
         let files = self.editing(call).await?;
         let folder = files.get(&call.tree_path()?)?;
-        let entries = files.rewind_size(&folder, MAX_RESERVATION / REWOUND_ENTRY).await?;
+        let entries = files.rewind_size(&folder, to, MAX_RESERVATION / REWOUND_ENTRY).await;
         call.memory.reserve(memory::times(entries, REWOUND_ENTRY)).await?;
         answer(&files.rewind(&folder, to, switch(call, "dry-run")?).await?)
     }

@@ -107,7 +107,7 @@ impl AccountPolicy {
         let mut withheld = Vec::from_iter(
             (unmarked > 0).then(|| format!("the public marks of {}", counted(unmarked, "pin"))),
         );
-        if self.is_own {
+        if self.is_own || self.is_granted {
             report
                 .notes
                 .extend(withheld.pop().map(|marks| format!("{marks} have ended here since, and stay ended")));

@@ -20,8 +20,13 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits while the holders pin what was restored, and names the pins on which one has failed. Returns whether
-/// all have finished.
-pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport) -> Outcome<bool> {
+/// all have finished. If the restore has warned that the cluster `lacks_room`, one copy is enough.
+pub fn wait(
+    client: &Client,
+    restored: &HashSet<u64>,
+    lacks_room: bool,
+    report: &mut RestoreReport,
+) -> Outcome<bool> {
     let mut fewest = u64::MAX;
     let mut deadline = Instant::now() + STALL_TIMEOUT;
     loop {
@@ -48,7 +53,8 @@ pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport
         std::thread::sleep(POLL_INTERVAL.max(began.elapsed()));
     }
     each_with_status(client, restored, "pin_error", |pin| {
-        report.short_of_copies += 1;
+        let has_copy = pin.peer_map.values().any(|board| board.status == TrackerStatus::Pinned);
+        report.short_of_copies += u64::from(!(lacks_room && has_copy));
         for board in pin.peer_map.values().filter(|board| board.status == TrackerStatus::PinError) {
             let line = format!("{} {}: {} has no copy: {}", pin.cid, pin.name, board.peername, board.error);
             writeln!(io::stderr(), "{}", plain(&line))?;

@@ -5,7 +5,6 @@ use super::accounts::AccountPolicy;
 use super::scope::{Relevance, RestoreScope};
 use super::sending::RestoreRules;
 use super::{tree, RestoreReport};
-use crate::damage::DamageReport;
 use crate::list::key;
 use crate::reading::SavedBackup;
 use crate::records::records;

@@ -46,34 +46,50 @@ pub struct RemovedMatch {
     /// The item of Removed that it is, or is in.
     item: EntryId,
     pub is_restricted: bool,
+    /// The items that were removed from this folder before it. A mounted drive removes a folder file by file.
+    pub earlier: HashSet<EntryId>,
 }
 
 impl RemovedMatch {
     /// `None` if the path is in the backup's tree, or nowhere.
     fn find(saved: &SavedBackup, wanted: &TreePath) -> Result<Option<RemovedMatch>> {
+        let mut earlier = HashSet::new();
         let (mut found, mut is_restricted, mut is_remnant) = (None, false, false);
         for located in saved.tree().into_iter().flat_map(records) {
             let LocatedRecord { record, path, is_removed, top } = located?;
             if let Some(origin) = &record.entry.origin {
                 (is_restricted, is_remnant) = (origin.access.is_some(), record.remnant.is_some());
             }
+            let is_inside =
+                TreePath::parse(&path).is_ok_and(|path| path.is_within(wanted) && !wanted.is_within(&path));
+            earlier.extend(
+                (is_inside
+                    && !is_remnant
+                    && record.entry.origin.as_ref().is_some_and(|origin| !origin.replaced))
+                .then_some(top),
+            );
             if !is_remnant
                 && TreePath::parse(&path).is_ok_and(|path| path.is_within(wanted) && wanted.is_within(&path))
             {
                 if !is_removed {
                     return Ok(None);
                 }
-                found = Some(RemovedMatch { id: record.entry.id, item: top, is_restricted });
+                found = Some(RemovedMatch {
+                    id: record.entry.id,
+                    item: top,
+                    is_restricted,
+                    earlier: HashSet::new(),
+                });
             }
         }
-        Ok(found)
+        Ok(found.map(|found| RemovedMatch { earlier, ..found }))
     }
 
     pub fn forecast(&self) -> &'static str {
         if self.is_restricted {
             "the backup has it only in Removed, and it returns there, because it was restricted: its readers can take it out"
         } else {
-            "the backup has it only in Removed; it returns there, and then to its folder"
+            "the backup has it only in Removed; it returns there, and then to its folder if the quota allows"
         }
     }
 }
@@ -166,8 +182,9 @@ impl RestoreScope {
     pub fn role(&self, located: &LocatedRecord) -> Relevance {
         let Some(only) = &self.only else { return Relevance::Wanted };
         match TreePath::parse(&located.path) {
-            _ if self.removed.as_ref().map_or(located.is_removed, |removed| removed.item != located.top)
-                || located.path.is_empty() =>
+            _ if self.removed.as_ref().map_or(located.is_removed, |removed| {
+                removed.item != located.top && !removed.earlier.contains(&located.top)
+            }) || located.path.is_empty() =>
             {
                 Relevance::Unwanted
             }

@@ -2,7 +2,6 @@
 
 use super::scope::{Relevance, RestoreScope};
 use super::{post, RestoreReport};
-use crate::damage::DamageReport;
 use crate::reading::SavedBackup;
 use crate::records::records;
 use crate::reports::quotable;
@@ -61,11 +60,18 @@ pub fn finish(
 /// stays there for its readers, because more people may read its folder by now.
 pub fn take_out_of_removed(client: &Client, scope: &RestoreScope, report: &mut RestoreReport) -> Outcome {
     let Some(removed) = &scope.removed else { return Ok(()) };
+    report.notes.extend((!removed.earlier.is_empty()).then(|| {
+        format!("{} had been removed from it before; see Removed", counted(removed.earlier.len(), "item"))
+    }));
     let answer = (!removed.is_restricted)
         .then(|| client.call(&Method::POST, &format!("/removed/{:016x}", removed.id)));
     report.notes.push(match answer {
         None => removed.forecast().to_owned(),
         Some(Err(Failure::Api(refusal))) if refusal.code == 404 => return Ok(()),
+        Some(Err(Failure::Api(refusal))) => {
+            report.missing.push(format!("it stays in Removed: {}", refusal.message));
+            return Ok(());
+        }
         Some(answer) => format!(
             "the backup has it only in Removed; it is back as {}",
             answer?.unwrap_or_default()["path"]

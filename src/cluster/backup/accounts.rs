@@ -116,6 +116,8 @@ impl BackupService {
             match self.restored_entry(entry)? {
                 Some(id) if publicity.entries.contains(&id) => {}
                 _ if is_own || self.local.tree().was_shared_again(entry.id)? => report.note_ended(&what),
+                // In a preview, the entry is not back yet.
+                None if !report.lacks(&what) => {}
                 None => report
                     .missing
                     .push(format!("{what}: that path is missing, or has different content here")),

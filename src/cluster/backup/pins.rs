@@ -13,7 +13,6 @@ pub use plan::{PinsPlan, PlannedLine};
 use super::placement::{PinPlacement, RestorePlacement};
 use super::BackupService;
 use crate::{AddPart, PinOptions, Principal};
-use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
 use form::FormParts;
@@ -21,11 +20,11 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::pins::{ListEntry, MAX_ENTRY};
+use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{TrackerStatus, PUBLIC_KEY};
 use pinfold_files::uploads::add::BlockUpload;
-use pinfold_files::{BlockGuard, Files};
+use pinfold_files::{mark_id, BlockGuard, Files};
 use pinfold_ipfs::{car, unixfs};
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_peer::timers::Timers;
@@ -103,6 +102,10 @@ struct PendingLine {
     has_content: bool,
     /// Whether the existing pin is provisional, or only a restore's.
     is_interim: bool,
+    /// Whether only files kept it in the backup.
+    is_for_files: bool,
+    /// Whether it gets its public mark back.
+    may_mark: bool,
     bytes: u64,
 }
 
@@ -117,7 +120,8 @@ impl PendingLine {
 
     /// Whether the existing pin must be replaced, because it is provisional or too shallow.
     fn replaces(&self) -> bool {
-        let is_too_shallow = |old: &Pin| old.mode == PinMode::Direct && self.pin.mode == PinMode::Recursive;
+        let is_too_shallow =
+            |old: &Pin| old.own_mode() == PinMode::Direct && self.pin.mode == PinMode::Recursive;
         self.existing.as_ref().is_some_and(|old| self.is_new() || is_too_shallow(old))
     }
 }
@@ -301,7 +305,10 @@ impl PinRestore {
         }
         pinfold_peer::pins::check_expiry(&pin)?;
         let is_public = pin.mark() == Some(true);
-        if !self.rules.public {
+        let may_mark = self.rules.public
+            && !(is_public && self.service.local.tree().was_shared_again(mark_id(&pin.cid))?);
+        let is_for_files = json["only_requested"] == true && pin.requests.is_empty();
+        if !may_mark {
             remove_public_marks(&mut json);
             for request in &mut pin.requests {
                 request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
@@ -319,7 +326,18 @@ impl PinRestore {
         }
         let is_interim =
             is_restored || existing.as_ref().is_some_and(|old| old.metadata.contains_key(PROVISIONAL_KEY));
-        Ok(PendingLine { index, json, pin, is_public, existing, has_content: false, is_interim, bytes: 0 })
+        Ok(PendingLine {
+            index,
+            json,
+            pin,
+            is_public,
+            existing,
+            has_content: false,
+            is_interim,
+            is_for_files,
+            may_mark,
+            bytes: 0,
+        })
     }
 
     /// Chooses the boards for a line's blocks, and records its holders in the line. No board means all.
@@ -404,6 +422,10 @@ impl PinRestore {
         let completing: Vec<_> =
             pinned.iter().map(|line| complete(&self.service, &self.files, &self.rules, line)).collect();
         let completed: Vec<Result<bool>> = stream::iter(completing).buffered(CONCURRENCY).collect().await;
+        let marked = pinned
+            .iter()
+            .filter(|line| line.is_public && line.may_mark && !(line.is_for_files && line.is_new()));
+        self.files.settle_sharing(Vec::from_iter(marked.map(|line| mark_id(&line.pin.cid)))).await?;
         for (line, done) in pinned.iter().zip(completed) {
             match done {
                 Ok(is_unmarked) => self.report.unmarked += u64::from(is_unmarked),
@@ -489,10 +511,10 @@ async fn complete(
         return service.local.consensus().propose(Command::Public(private)).await.map(|_| false);
     }
     // The end of the restore marks what only it keeps so far.
-    if rules.public && !service.local.tree().is_only_restored(&stored)? {
+    if line.may_mark && !service.local.tree().is_only_restored(&stored)? {
         files.mark_pin(cid, true).await?;
     }
-    Ok(!rules.public)
+    Ok(!line.may_mark)
 }
 
 /// Brings back the requests of the pinning service and the versions of names, under the same ids.

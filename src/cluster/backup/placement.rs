@@ -8,7 +8,6 @@ use super::BackupService;
 use libp2p::PeerId;
 use pinfold_allocator::{allocate, AllocationRequest, CandidateSet};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::text::counted;
 use pinfold_state::Pin;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -110,7 +109,7 @@ impl RestorePlacement {
             *free_bytes = free_bytes.saturating_sub(size);
         }
         Ok(PinPlacement {
-            is_short: usize::try_from(min).is_ok_and(|min| receivers.len() < min),
+            is_short: receivers.len() < usize::try_from(min).unwrap_or(self.free_bytes.len()),
             has_room,
             receivers,
         })
@@ -119,6 +118,10 @@ impl RestorePlacement {
     fn candidates(&self) -> CandidateSet {
         // Every holder is sent the blocks, so none may be away.
         let mut candidates = CandidateSet { away: Vec::new(), ..self.service.metrics.candidate_set() };
+        let local = &self.service.local;
+        candidates
+            .live
+            .retain(|board| board.peer == local.me() || local.rpc.host().is_connected(&board.peer));
         let metric = self.service.local.settings.allocate_by.iter().position(|name| name == FREE_SPACE);
         for candidate in &mut candidates.live {
             if let Some((metric, free_bytes)) = metric.zip(self.free_bytes.get(&candidate.peer)) {

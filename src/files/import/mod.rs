@@ -23,7 +23,7 @@ mod unfinished;
 mod visibility;
 
 pub use report::{ChangeKind, MergeChange, TreeReport};
-pub use unfinished::RESTORE_KEPT_FOR;
+pub use unfinished::{mark_id, RESTORE_KEPT_FOR};
 
 use super::place::IncomingEntry;
 use super::{joined, new_id, Files, OnConflict, WriteTarget};
@@ -38,7 +38,7 @@ use pinfold_peer::principal::Principal;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
     narrowed, noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _,
-    Node, NodePath, Op, Viewer, DERIVED_IDS, REMOVED, ROOT,
+    Node, NodePath, Op, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
 use queue::CommitQueue;
 use serde::{Deserialize, Serialize};
@@ -234,7 +234,8 @@ impl TreeMerge {
 
     /// Rewrites a record to refer to current users and folders.
     fn adapt(&self, record: &mut EntryRecord) {
-        if self.rules.unmark {
+        let has_returned = |cid| self.files.tree.was_shared_again(mark_id(&cid)) != Ok(false);
+        if self.rules.unmark || record.claim.added().and(record.entry.cid()).is_some_and(has_returned) {
             record.unmark();
         }
         for user in &self.namesakes {

@@ -1,19 +1,36 @@
 //! Takes and ends the [claims of restores](pinfold_state::tree::RestoreClaim).
 
+use crate::rights::access::derived_id;
 use crate::Files;
+use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, Error, Result};
 use pinfold_state::tree::{
     Lookup as _, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep, StoredCid,
 };
-use pinfold_state::{Command, Pin};
+use pinfold_state::{version, Command, Pin};
 use std::time::Duration;
 
 /// How long an abandoned restore keeps its claims.
 pub const RESTORE_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
 
+/// What [`RestoreStep::NoteShared`] calls the mark of a pin.
+pub fn mark_id(cid: &Cid) -> u64 {
+    derived_id("mark", &cid.to_string())
+}
+
 impl Files {
+    /// Keeps later restores from bringing back these links or public marks.
+    pub async fn settle_sharing(&self, ids: impl IntoIterator<Item = u64>) -> Result<()> {
+        let ops = Vec::from_iter(ids.into_iter().map(|id| Op::Restore(RestoreStep::NoteShared(id))));
+        if self.tree.speaks(version::HIDDEN_CLAIMS)? {
+            self.commit(ops).await
+        } else {
+            Ok(())
+        }
+    }
+
     #[boxed]
     pub async fn renew_restore(&self, id: RestoreId) -> Result<()> {
         self.principal.check_admin("restore")?;
@@ -57,8 +74,11 @@ impl Files {
                 let pin = || self.service.local.find(&cid);
                 if !self.tree.needs(&cid)? {
                     pin()?.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
-                } else if is_complete && claim.was_public && pin()?.is_some_and(|pin| pin.mark().is_none()) {
-                    self.mark_pin(cid, true).await?;
+                } else if is_complete && claim.was_public {
+                    if pin()?.is_some_and(|pin| pin.mark().is_none()) {
+                        self.mark_pin(cid, true).await?;
+                    }
+                    self.push(&mut batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await?;
                 }
                 has_released = true;
                 self.push(&mut batch, vec![Op::Restore(RestoreStep::Release(id, StoredCid(cid)))]).await?;

@@ -381,7 +381,9 @@ impl FileService {
             if let Some(old) =
                 existing.as_ref().filter(|old| !options.spares_entries && files.is_listed_entry(old))
             {
-                if !keeps {
+                if options.is_from_service && old.mark().or(pin.mark()) == Some(false) {
+                    checked.summary.unchanged += 1;
+                } else if !keeps {
                     checked.repins.push((line, cid, PinOptions::of(pin)));
                 } else if overrides::apply(old, &pin, options) != *old || !files.keeps_for_good(old) {
                     checked.repins.push((line, cid, options.clone()));

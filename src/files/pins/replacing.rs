@@ -6,9 +6,9 @@ use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::UnpinOutcome;
 use pinfold_state::public::PublicChange;
-use pinfold_state::replacement::ReplacedClaim;
+use pinfold_state::replacement::{replaced_pins, ReplacedClaim, Replacement};
 use pinfold_state::tree::{ClaimEnd, Lookup as _, Node, NodePath, StoredCid, ROOT};
-use pinfold_state::{mark_in, version, PinRequest};
+use pinfold_state::{mark_in, version, Pin, PinRequest};
 
 impl Files {
     /// Like [`Files::unpin`], but the content stays until `successor`, which is pinned, has its copies.
@@ -20,7 +20,7 @@ impl Files {
         }
         self.principal.check_admin("unpin")?;
         self.service.local.check_writable()?;
-        self.check_cid(&old)?;
+        self.check_ending(old).await?;
         let was_plain = self.service.local.find(&old)?.is_some_and(|pin| !pin.only_requested);
         let has_ended_any = match pins.commit_replacement(old, ReplacedClaim::Pin, successor, None).await {
             Err(error) if error.kind() == Kind::NotFound => false,
@@ -58,17 +58,42 @@ impl Files {
         self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(old), false)).await
     }
 
+    /// Refuses to end the claims of a CID that the viewer may not see, or a hidden claim that they may not change.
+    pub(super) async fn check_ending(&self, cid: Cid) -> Result<()> {
+        self.check_cid(&cid)?;
+        if self.service.local.find(&cid)?.is_some_and(|pin| pin.replacements().any(|claim| claim.is_hidden)) {
+            self.check_pin(cid).await?;
+        }
+        Ok(())
+    }
+
+    /// The claims that stand in for a removed entry, or for the added folder that it is in.
+    pub(crate) fn claims_for(&self, entry: &Node) -> Result<Vec<Replacement>> {
+        if replaced_pins(&self.tree, None, 1)?.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut claims = Vec::new();
+        for node in self.tree.path_to(entry.id)?.iter().flat_map(NodePath::nodes) {
+            let pin = node
+                .cid()
+                .or(node.keeper.map(|keeper| keeper.0))
+                .map(|cid| self.service.local.find(&cid))
+                .transpose()?
+                .flatten();
+            claims
+                .extend(pin.iter().flat_map(Pin::replacements).filter(|claim| claim.entry == Some(node.id)));
+        }
+        Ok(claims)
+    }
+
     /// Call this before a replaced entry is deleted for good. Its claim ends if the user `has_named` the
-    /// entry. If Removed is merely emptied, the claim stays, but in private.
+    /// entry. If Removed is merely emptied, the claim stays, but in private, unless it is hidden.
     pub(crate) async fn withdraw_replaced(&self, entry: &Node, has_named: bool) -> Result<()> {
-        let Some(pin) = entry.cid().map(|cid| self.service.local.find(&cid)).transpose()?.flatten() else {
-            return Ok(());
-        };
-        for claim in Vec::from_iter(pin.replacements().filter(|claim| claim.entry == Some(entry.id))) {
-            let withdrawn = if has_named {
+        for claim in self.claims_for(entry)? {
+            let withdrawn = if has_named || claim.is_hidden {
                 self.service.pins.end_request(claim.id).await
             } else {
-                self.unpublish_replaced(pin.cid).await
+                self.unpublish_replaced(claim.id.cid).await
             };
             withdrawn.or_else(|error| if error.kind() == Kind::NotFound { Ok(()) } else { Err(error) })?;
         }

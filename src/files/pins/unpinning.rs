@@ -1,8 +1,7 @@
 //! Ending claims by their CID, and bringing back an added entry whose claim has ended.
 
 use super::pinning::{unmarked, ATTEMPTS};
-use crate::compat;
-use crate::Files;
+use crate::{compat, Files};
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
@@ -68,7 +67,7 @@ impl Files {
     async fn end_pin_and_requests(&self, cid: Cid) -> Result<Option<Pin>> {
         self.principal.check_admin("unpin")?;
         self.service.local.check_writable()?;
-        self.check_cid(&cid)?;
+        self.check_ending(cid).await?;
         let mut attempts = 1;
         loop {
             match self.unpin_claims(cid).await {
@@ -136,7 +135,7 @@ impl Files {
             Err(error) if error.kind() == Kind::NotFound => {
                 self.service.local.catch_up().await.map(|()| None)
             }
-            ended => ended.map(Some),
+            ended => ended.inspect(|pin| self.note_unpinned(pin)).map(Some),
         }
     }
 

@@ -216,6 +216,9 @@ impl Files {
 
     /// An older version stays until what replaced it has its copies.
     pub(crate) async fn is_dispensable(&self, origin: &RemovalOrigin, node: &Node) -> Result<bool> {
+        if self.claims_for(node)?.iter().any(|claim| claim.is_hidden) {
+            return Ok(false);
+        }
         match self.tree.child(origin.folder, &Name::new(&node.name)?.key)?.filter(|_| origin.replaced) {
             Some(current) => Ok(self.replica_summary(&current).await?.status == RequestStatus::Pinned),
             None => Ok(true),

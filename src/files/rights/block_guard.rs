@@ -6,9 +6,12 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::generations::GenerationalSet;
 use pinfold_base::runtime::boxed;
+use pinfold_base::types::PinMode;
 use pinfold_base::{runtime, Result};
 use pinfold_ipfs::unixfs::{links_of, LINKING};
 use pinfold_ipfs::Block;
+use pinfold_state::tree::Viewer;
+use pinfold_state::Pin;
 use std::hash::{BuildHasher as _, RandomState};
 
 /// Beyond this many bytes, the blocks that are held back are judged at once.
@@ -50,6 +53,19 @@ impl Files {
         let mut blocks = guard.admit(block).await?;
         blocks.extend(guard.finish().await?);
         self.service.local.ipfs().put_blocks(blocks).await
+    }
+
+    /// Whether the caller has lately unpinned this CID, and so could read all that it links to.
+    pub(super) fn has_unpinned(&self, root: &Cid) -> bool {
+        let supplied = self.service.supplied.lock();
+        supplied.fingerprints.contains(supplied.hasher.hash_one((self.principal.actor(), root)))
+    }
+
+    pub(crate) fn note_unpinned(&self, pin: &Pin) {
+        if pin.has_open_claim() && pin.mode == PinMode::Recursive && self.principal.viewer != Viewer::Board {
+            let SuppliedContent { hasher, fingerprints } = &mut *self.service.supplied.lock();
+            fingerprints.insert(hasher.hash_one((self.principal.actor(), pin.cid)), REMEMBERED);
+        }
     }
 
     pub(super) fn has_supplied(&self, cid: &Cid) -> bool {

@@ -16,12 +16,15 @@ use pinfold_ipfs::unixfs::node::{DataType, PbNode, UnixFs};
 use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
 use pinfold_state::tree::{Viewer, ROOT};
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the visible pins are searched for a second copy of private content.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most private CIDs for which one search is made.
 const MAX_SUSPECTS: usize = 10_000;
+/// How many files tell whose a folder is.
+const SAMPLE: usize = 8;
 /// Most folders and files that a walk has found and not read yet.
 const MAX_WAITING: usize = 200_000;
 
@@ -65,7 +68,7 @@ impl<'b> EntryWalk<'b> {
         Ok(())
     }
 
-    /// The entries of the next folder.
+    /// The entries in the next block.
     async fn next(&mut self) -> Result<Option<Vec<Cid>>> {
         while let Some(packed) = self.waiting.pop() {
             let cid = Cid::try_from(packed).map_err(|error| Error::internal(error.to_string()))?;
@@ -73,9 +76,13 @@ impl<'b> EntryWalk<'b> {
                 Err(error) if error.kind() == Kind::NotFound => continue,
                 block => block?,
             };
-            if !is_file(&cid, &block) {
-                return Ok(Some(stored_links(links_of(&cid, &block).unwrap_or_default())));
-            }
+            let links = links_of(&cid, &block).unwrap_or_default();
+            // A file of one chunk is only another name for that chunk.
+            return Ok(Some(if links.len() > 1 && is_file(&cid, &block) {
+                Vec::new()
+            } else {
+                stored_links(links)
+            }));
         }
         Ok(None)
     }
@@ -98,7 +105,14 @@ impl Files {
 
     /// Whether a CID is that of a private file or folder, and the caller has not uploaded it lately. Blocks.
     pub(super) fn is_suspect(&self, cid: &Cid) -> Result<bool> {
-        Ok((self.hides_pin(cid)? || self.needs_search(cid)?) && !self.has_supplied(cid))
+        let is_unpublished = self.hides_unpublished
+            && (self.is_only_removed(cid)?
+                || self.service.local.find(cid)?.is_some_and(|pin| pin.mark() == Some(false)));
+        let is_empty =
+            || self.tree.any_user(cid, |path| Ok(path.node.size == 0 && path.node.cid() == Some(*cid)));
+        Ok((is_unpublished || self.hides_pin(cid)? || self.needs_search(cid)?)
+            && !self.has_supplied(cid)
+            && !is_empty()?)
     }
 
     /// Refuses an identity CID that links to what the viewer may not see. Blocks.
@@ -130,14 +144,13 @@ impl Files {
         if self.principal.viewer == Viewer::Board
             || !may_link(&root)
             || self.sees_whole_pin(&root)?
+            || self.has_unpinned(&root)
             || !self.guards_links().await?
         {
             return Ok(());
         }
-        let (ipfs, placement) = (self.service.local.ipfs(), &self.service.placement);
         let mut links = stored_links(vec![root]);
-        let fetches = asks_boards && placement.on_no_board(links.clone()).await.len() < links.len();
-        let blocks = if fetches { placement.only_stored(self.blocks()?) } else { ipfs.block_reader(false)? };
+        let blocks = self.stored_blocks(&links, asks_boards).await?;
         let (mut walk, mut suspects) = (EntryWalk::new(&*blocks), Suspects::new());
         loop {
             let files = self.clone();
@@ -152,20 +165,66 @@ impl Files {
         }
     }
 
+    /// Reads this board's blocks or, with `asks_boards`, those of any board if one has any of the `roots`.
+    async fn stored_blocks(&self, roots: &[Cid], asks_boards: bool) -> Result<Arc<dyn BlockGetter>> {
+        let placement = &self.service.placement;
+        if asks_boards && placement.on_no_board(roots.to_vec()).await.len() < roots.len() {
+            return Ok(placement.only_stored(self.blocks()?));
+        }
+        self.service.local.ipfs().block_reader(false)
+    }
+
+    /// Refuses the CID of a folder whose files are mostly private. The state does not know the CIDs that folders
+    /// have had, or that were computed for them. A sample keeps this cheap for all other folders.
+    #[boxed]
+    pub(super) async fn check_unpinned_folder(&self, root: Cid) -> Result<()> {
+        if self.principal.viewer == Viewer::Board
+            || !may_link(&root)
+            || self.sees_whole_pin(&root)?
+            || !self.guards_links().await?
+        {
+            return Ok(());
+        }
+        let roots = stored_links(vec![root]);
+        let is_here = self.service.local.ipfs().get_block(&root, false).await.is_ok()
+            && inline_content(&root).is_none();
+        let blocks = self.stored_blocks(&roots, !is_here).await?;
+        let (mut walk, mut suspects, mut others) = (EntryWalk::new(&*blocks), Suspects::new(), 0);
+        walk.descend(roots).await?;
+        for _ in 0..2 * SAMPLE {
+            let Some(mut links) = walk.next().await? else { break };
+            links.truncate(SAMPLE);
+            let (files, count) = (self.clone(), links.len().max(1));
+            let (found, mut unknown) = runtime::unblock(move || files.sort_links(links)).await?;
+            unknown.retain(may_link);
+            others += count - found.len() - unknown.len();
+            suspects.extend(found);
+            if suspects.len() + others >= SAMPLE {
+                break;
+            }
+            walk.descend(unknown).await?;
+        }
+        if suspects.len() < others {
+            Ok(())
+        } else {
+            self.check_suspects(suspects).await
+        }
+    }
+
     /// Whether stored blocks have to be judged. Kubo hands any block to whoever asks, so it has no use there.
     pub(crate) async fn guards_links(&self) -> Result<bool> {
         let (ipfs, files) = (self.service.local.ipfs(), self.clone());
         if self.principal.viewer == Viewer::Board || ipfs.embedded().is_none() && ipfs.away().is_none() {
             return Ok(false);
         }
-        runtime::unblock(move || files.may_hide_files()).await
+        runtime::unblock(move || Ok(files.hides_unpublished || files.may_hide_files()?)).await
     }
 
     /// Passes if the viewer has the same content in a file or a pin that they may see.
     #[boxed]
     pub(super) async fn check_suspects(&self, suspects: Suspects) -> Result<()> {
-        if suspects.is_empty() {
-            return Ok(());
+        if suspects.is_empty() || self.hides_unpublished {
+            return refuse_any(&suspects);
         }
         let files = self.clone();
         let mut suspects = runtime::unblock(move || files.not_in_visible_files(suspects)).await?;

@@ -141,9 +141,9 @@ impl PinView {
         }
         let mut freed = std::collections::BTreeSet::new();
         for claim in self.reading().waiting_for(cid).await? {
-            let old = self
-                .find(&claim.id.cid)?
-                .filter(|old| old.is_only_replaced() && old.formerly_followed().is_none());
+            let old = self.find(&claim.id.cid)?.filter(|old| {
+                old.is_only_replaced() && old.formerly_followed().is_none() && !self.is_listed_entry(old)
+            });
             freed.extend(old.map(|old| old.cid.to_string()));
         }
         Ok(Vec::from_iter(freed))

@@ -1,16 +1,16 @@
 //! Marking files, folders and pins as public.
 
 use super::access::audited;
-use crate::Files;
+use crate::{Files, WriteTarget};
 use cid::Cid;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_peer::principal::Principal;
-use pinfold_state::mark_in;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{Claim, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
+use pinfold_state::{mark_in, version};
 
 fn marking(what: &str, public: bool) -> String {
     format!("marked {what} as {}", if public { "public" } else { "private" })
@@ -64,6 +64,7 @@ impl Files {
         self.check_owner(what)?;
         if !public {
             self.check_private(what)?;
+            self.settle_sharing([what.node.id]).await?;
             if let Some(cid) = self.marked_pin(what.node.cid())? {
                 self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
             }
@@ -87,6 +88,20 @@ impl Files {
         } else {
             Ok(())
         }
+    }
+
+    /// Call this before an upload. If it is the first into a private folder, boards that share everything may
+    /// still be serving every block.
+    #[boxed]
+    pub(crate) async fn announce_private_upload(&self, target: &WriteTarget) -> Result<()> {
+        if !self.service.network.shares_everything() || !self.tree.speaks(version::HIDDEN_CLAIMS)? {
+            return Ok(());
+        }
+        let is_first = self
+            .folder_of(target)?
+            .top()
+            .is_some_and(|top| top.files() == 0 && !Viewer::Other.sees(top.access()));
+        self.commit(Vec::from_iter(is_first.then_some(Op::ExpectPrivate))).await
     }
 
     pub(crate) async fn audit_mark(&self, cid: &Cid, public: bool) {

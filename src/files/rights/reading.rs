@@ -48,6 +48,9 @@ impl Files {
         self.principal.check_unlimited()?;
         self.check_contents(texts).await?;
         slow_disk::wait_for_store(&**self.service.local.ipfs()).await;
+        for cid in texts.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
+            self.check_unpinned_folder(cid).await?;
+        }
         Ok(self.service.local.ipfs().clone())
     }
 
@@ -75,7 +78,8 @@ impl Files {
     /// it.
     #[boxed]
     pub async fn backup_reader(&self, cids: &[String]) -> Result<Arc<dyn BlockGetter>> {
-        let blocks = self.ipfs_for(cids).await?.block_reader(true)?;
+        let blocks = self.ipfs_for(&[]).await?.block_reader(true)?;
+        self.check_contents(cids).await?;
         Ok(self.service.placement.only_stored(blocks))
     }
 

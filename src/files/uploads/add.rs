@@ -140,6 +140,9 @@ impl Files {
         if options.into.is_none() {
             self.principal.check_admin("pin an upload outside the file tree")?;
         }
+        if let Some((_, target)) = options.into.as_ref().filter(|_| !options.only_hash) {
+            self.announce_private_upload(target).await?;
+        }
         let is_public = options.pin.is_public() && !options.only_hash;
         let added = self.service.add(self.clone(), options, parts).await?;
         if is_public {

@@ -67,6 +67,7 @@ impl Files {
         mut content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<PlacedEntry> {
         let import = requested.or(self.service.import_settings().await).settle()?;
+        self.announce_private_upload(target).await?;
         let mut upload = BlockUpload::begin(&self.service, self.pin_options(target)?).await?;
         let mut importer = Box::new(FileImporter::new(import, Attributes::default()));
         let mut budget = self.quota_budget(target)?;

@@ -96,6 +96,7 @@ impl LocalPeer {
     /// the expiry and public mark of other claims.
     pub fn find_plain(&self, cid: &Cid) -> Result<Option<Pin>> {
         let Some(mut pin) = self.find(cid)? else { return Ok(None) };
+        pin.mode = pin.own_mode();
         let own = ClaimShares::of(&self.tree(), &pin)?.pin;
         own.unwrap_or(ClaimShare { copies: pin.factors(), public: None }).describe(&mut pin);
         if own.is_none() {

@@ -12,17 +12,22 @@ impl PublicNetwork {
         self.local.settings.drained_file.with_file_name("collected.json")
     }
 
-    fn collected(&self) -> Result<u64> {
-        Ok(JsonFile::read(&self.collected_file())?.intact().unwrap_or(0))
+    fn collected(&self) -> Result<Option<u64>> {
+        Ok(JsonFile::read(&self.collected_file())?.intact())
     }
 
+    /// A store may be older than the cluster's records, so it needs a collection unless it is still empty.
     pub fn has_collected_private(&self) -> Result<bool> {
-        Ok(last_private_garbage(&self.local.tree())? == Some(self.collected()?))
+        let Some(last) = last_private_garbage(&self.local.tree())? else { return Ok(false) };
+        if self.local.ipfs().embedded().is_some_and(|node| node.blocks().usage().blocks == 0) {
+            self.note_collected(last)?;
+        }
+        Ok(self.collected()? == Some(last))
     }
 
     /// Records that the private garbage up to this log index is gone.
     pub(crate) fn note_collected(&self, index: u64) -> Result<()> {
-        if self.collected() == Ok(index) {
+        if self.collected() == Ok(Some(index)) {
             return Ok(());
         }
         JsonLayout::Compact.write(&self.collected_file(), &index)?;

@@ -66,7 +66,7 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref()))
     })?;
     Ok(!has_private
-        && (!pin.is_only_filed()
+        && (pin.has_open_claim()
             || is_used_whole
             || is_used && !has_removed && tree.restore_claim(&pin.cid)?.is_none()))
 }

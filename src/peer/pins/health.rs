@@ -150,7 +150,9 @@ impl PinService {
             existing = self.local.find(&cid)?;
         }
         let same = existing.as_ref().filter(|p| {
-            !p.only_requested && p.mode == options.mode && (options.name.is_empty() || options.name == p.name)
+            !p.only_requested
+                && p.own_mode() == options.mode
+                && (options.name.is_empty() || options.name == p.name)
         });
         let mut before = Vec::new();
         if let Some(pin) = &existing {

@@ -45,6 +45,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::must_be_content;
 use pinfold_base::runtime::{self, boxed, Notify};
+use pinfold_state::tree::Viewer;
 use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,7 +153,8 @@ impl PinService {
         }
         let mut pin = Pin {
             cid,
-            pin_update: Some(source),
+            // Everybody sees the new pin, and must not learn a private CID from it.
+            pin_update: self.local.tree().shows(&from, &Viewer::Other)?.then_some(source),
             timestamp: Timestamp::now(),
             requests: Vec::new(),
             only_requested: false,

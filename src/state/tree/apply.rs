@@ -107,6 +107,7 @@ impl<'d> TreeEditor<'d> {
             }
             Op::Set(id, setting) => self.set(id, setting),
             Op::Purge => self.purge(),
+            Op::ExpectPrivate => Ok(self.expect_private()?),
             Op::Restore(step) => self.restore(step),
             Op::Keep(record) => self.keep(crate::Pin::decode(&record)?),
             // The command was proposed just before the cluster version was raised to have claims.
@@ -232,6 +233,11 @@ impl<'d> TreeEditor<'d> {
         }
         self.release()?;
         Ok(self.events)
+    }
+
+    pub(super) fn expect_private(&mut self) -> Result<()> {
+        self.events.push(Event::TrustChanged);
+        crate::private_garbage::note(self.txn)
     }
 
     pub(super) fn ask_for_review(&mut self) -> Result<()> {

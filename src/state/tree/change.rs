@@ -170,6 +170,8 @@ pub enum Op {
     },
     /// Needs [`version::HIDDEN_CLAIMS`].
     Restore(RestoreStep),
+    /// Notes that [private blocks](crate::private_garbage) may reach the boards without ever getting a claim.
+    ExpectPrivate,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -263,6 +265,7 @@ impl Op {
             | Op::Discard(_)
             | Op::Set(..)
             | Op::Purge
+            | Op::ExpectPrivate
             | Op::Review
             | Op::Note { .. }
             | Op::Protect
@@ -304,7 +307,9 @@ impl Op {
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES
             }
-            Op::Restore(_) | Op::Set(_, EntrySetting::CountedPreview(_)) => version::HIDDEN_CLAIMS,
+            Op::ExpectPrivate | Op::Restore(_) | Op::Set(_, EntrySetting::CountedPreview(_)) => {
+                version::HIDDEN_CLAIMS
+            }
             _ => version::FILES,
         }
     }

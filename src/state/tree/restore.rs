@@ -32,7 +32,8 @@ pub enum RestoreStep {
     Release(RestoreId, StoredCid),
     /// Forgets a restore that has no claims left.
     End(RestoreId),
-    /// Notes that a link, or an entry's public mark, has come back. If it is missing later, it was ended here.
+    /// Notes that a link or a public mark has come back or was ended, so that no restore brings it back later.
+    /// Links and entries go by their ids, and pins by a hash.
     NoteShared(EntryId),
 }
 
@@ -42,6 +43,8 @@ pub struct RestoreClaim {
     pub bytes: u64,
     /// Whether the pin is to be marked public once its entries are back.
     pub was_public: bool,
+    /// Whether the pin is to be named after its entries, because the plain pin that named it is left out.
+    pub needs_label: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,13 +134,15 @@ impl TreeEditor<'_> {
             }
             RestoreStep::Claim { claim, record } => self.claim_for_restore(claim, Pin::decode(&record)?),
             RestoreStep::Release(id, StoredCid(cid)) => match self.txn.restore_claim(&cid)? {
-                Some(claim) if claim.restore == id => Ok(self.set_restore_claim(&cid, Some(claim), None)?),
+                Some(claim) if claim.restore == id => {
+                    self.relabelled.extend(claim.needs_label.then_some(cid));
+                    Ok(self.set_restore_claim(&cid, Some(claim), None)?)
+                }
                 _ => Ok(()),
             },
             RestoreStep::End(id) if self.unfinished(id)?.is_some_and(|restore| restore.pins == 0) => {
                 // Blocks may have arrived that never got a claim.
-                crate::private_garbage::note(self.txn)?;
-                self.events.push(Event::TrustChanged);
+                self.expect_private()?;
                 Ok(self.txn.replace(restore_key(id), None)?)
             }
             RestoreStep::End(_) => Ok(()),

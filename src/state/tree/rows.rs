@@ -11,7 +11,7 @@
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
 //! | `t/x`, restore | the [`UnfinishedRestore`](super::UnfinishedRestore) |
 //! | `t/y`, CID | its [`RestoreClaim`](super::RestoreClaim) |
-//! | `t/z`, id | the format: a restore has brought back this link, or this entry's public mark |
+//! | `t/z`, id | the format: no restore brings back this link or public mark |
 //! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
 //! | `t/l`, line, id | nothing: this link follows a version of that file |
 //! | `t/m`, log index, id | the [`FormerPlace`](super::FormerPlace) of an entry that was moved |

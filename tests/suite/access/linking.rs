@@ -1,8 +1,9 @@
 //! Knowing the CID of a private file does not help to read it, publish it, or learn that it exists.
 
 use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::files::becomes;
 use crate::support::http::{multipart, send};
-use crate::support::logins::{opened, Login};
+use crate::support::logins::{open_to_users, opened, Login};
 use cid::multibase::Base;
 use cid::{Cid, Hash};
 use pinfold_ipfs::car;
@@ -162,18 +163,39 @@ fn without_a_login_private_content_is_like_unknown_content() {
 }
 
 #[test]
-fn a_replaced_upload_of_a_restricted_folder_outlasts_removed_and_stays_hidden() {
-    let cluster = opened();
+fn a_replaced_upload_of_a_restricted_folder_outlasts_its_time_in_removed_and_stays_hidden() {
+    let cluster = Cluster::with(1, |_, config| {
+        open_to_users(config);
+        config["cluster"]["state_sync_interval"] = json!("100ms");
+    });
     let peer = &cluster.peers[0];
     let (old, admin) = (hide_file(peer).0.to_string(), peer.add_user("boss", &[]));
+    Login::default().json(peer, "PATCH /files/own", r#"{"keep":0}"#);
     assert_eq!(
         Login::default()
             .status(peer.proxy(), &format!("POST /api/v0/pin/update?arg={old}&arg={}", cid_of(1))),
         200
     );
-    peer.does(&["removed", "--empty"]);
-    peer.does(&["ipfs", "gc"]);
-    assert_eq!(peer.does(&["cat", &old]), SECRET);
+    peer.wait_rounds("tree-expiry", 2);
+    assert!(
+        peer.does(&["removed"]).contains("diary")
+            && !admin.ask(peer, "GET /allocations", "").1.contains(&old)
+    );
     assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{old}")), 403);
-    assert!(peer.lines("/allocations?tree=true").iter().all(|pin| pin["cid"] != old));
+    peer.does(&["removed", "--empty"]);
+    becomes(false, || peer.does(&["status"]).contains(&old));
+}
+
+#[test]
+fn the_cid_of_a_private_folder_opens_nothing() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    hide_file(peer);
+    let (folder, admin) = (peer.does(&["ls", "--cid", "own"]), peer.add_user("boss", &[]));
+    for path in [folder.clone(), format!("{}/f", inline_folder_with(folder.parse().unwrap()))] {
+        assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{path}/diary")), 403);
+    }
+
+    peer.does(&["cp", "own/diary", "diary"]);
+    assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}/diary")), 200);
 }

@@ -1,6 +1,7 @@
 //! Half a rewind shows nothing that the whole one would not.
 
 use crate::support::cluster::Cluster;
+use crate::support::logins::Login;
 use pinfold_base::clock::Timestamp;
 
 #[test]
@@ -39,5 +40,33 @@ fn a_folder_returns_only_after_its_newer_files_have_left_it() {
         for name in ["shared/trip/old", "a/first", "z/last"] {
             assert_eq!(peer.read(&format!("{top}/{name}")), "then");
         }
+    }
+}
+
+#[test]
+fn a_folder_waits_for_a_file_that_a_quota_holds_up_and_marks_survive() {
+    let mut cluster = Cluster::of(1);
+    cluster.peers[0].split_batches();
+    let peer = &cluster.peers[0];
+    peer.does(&["mkdir", "-p", "shared/trip", "a/site", "z/site", "Taxes"]);
+    peer.put("Taxes/return", "a tax return");
+    let then = Timestamp::now().to_string();
+    for (from, to) in
+        [("shared/trip", "away"), ("Taxes/return", "away"), ("a/site", "away/1"), ("z/site", "away/2")]
+    {
+        peer.does(&["mv", from, to]);
+    }
+    for site in ["away/1", "away/2"] {
+        peer.does(&["public", site]);
+    }
+    let set_quota =
+        |quota| Login::default().json(peer, "PATCH /files/Taxes", &format!(r#"{{"quota":{quota}}}"#));
+    set_quota(1);
+    let preview = peer.json("POST", &format!("/rewind/?to={then}&dry-run=true"));
+    assert_eq!(preview["skipped"][1]["path"], "shared/trip", "{preview}");
+    set_quota(100);
+    peer.does(&["rewind", "/", &then]);
+    for site in ["a/site", "z/site"] {
+        assert_eq!(peer.json("GET", &format!("/files/{site}?format=stat"))["public"], true);
     }
 }

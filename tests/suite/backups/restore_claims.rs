@@ -2,6 +2,7 @@
 
 use crate::support::clock::Clock;
 use crate::support::cluster::{Cluster, Peer};
+use crate::support::damage::only_archive;
 use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, Login};
 use serde_json::json;
@@ -47,7 +48,7 @@ fn a_stopped_restore_is_in_no_list_and_continues_without_reading_again() {
     assert_eq!(reader.status(peer.rest(), &format!("GET /ipfs/{cid}")), 403);
     peer.wait_status(&cid, "pinned", 1);
     assert!(survives_a_collection(peer, &cid) && is_unfinished(peer));
-    crate::support::damage::overwrite(std::path::Path::new(&backup), b"dear diary");
+    std::fs::remove_file(only_archive(&backup)).unwrap();
     peer.does(&["restore", &backup]);
     assert!(peer.read("ann/diary") == "dear diary" && !is_unfinished(peer));
     peer.does(&["rm", "ann/diary"]);

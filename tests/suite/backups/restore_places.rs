@@ -73,7 +73,7 @@ fn one_new_board_takes_everything_and_a_second_gets_its_copies() {
 
 #[test]
 fn a_folder_goes_to_another_zone_if_it_fits_only_there() {
-    let (old, new) = (Cluster::of(1), boards(&[8, 100], true));
+    let (old, new) = (Cluster::of(1), boards(&[10, 100], true));
     put(&old.peers[0], "Films", "1", 12 * MEGABYTE);
     let (code, report) = restore_as_previewed(&new.peers[0], &backup_of(&old));
     assert_eq!(code, 0, "{report}");
@@ -81,7 +81,7 @@ fn a_folder_goes_to_another_zone_if_it_fits_only_there() {
 
 #[test]
 fn a_preview_knows_what_a_quota_or_a_small_board_refuses() {
-    let (old, new) = (Cluster::of(1), boards(&[8], false));
+    let (old, new) = (Cluster::of(1), boards(&[10], false));
     put(&old.peers[0], "Films", "1", 12 * MEGABYTE);
     put(&old.peers[0], "Notes", "1", 100);
     new.peers[0].does(&["mkdir", "Notes"]);

@@ -90,3 +90,20 @@ fn a_path_that_the_backup_has_only_in_removed_comes_back() {
         assert_eq!([peer.names("Work"), peer.names("Drafts")], [["thesis"], ["one"]]);
     }
 }
+
+#[test]
+fn the_mark_of_an_upload_comes_back_once() {
+    let (old, new) = (Cluster::of(1), Cluster::of(1));
+    let (cid, backup, peer) = (
+        old.peers[0].add_bytes("poster", "a poster", &["--public"]),
+        old.local("backup", &[]),
+        &new.peers[0],
+    );
+    old.peers[0].does(&["backup", "--content", &backup]);
+    for mark in [json!("true"), json!(null)] {
+        peer.does(&["restore", &backup]);
+        assert_eq!(peer.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], mark);
+        peer.does(&["rm", "poster"]);
+        peer.does(&["removed", "--empty"]);
+    }
+}

@@ -232,3 +232,21 @@ fn a_direct_pin_of_the_old_version_takes_effect_when_the_new_one_is_there() {
     becomes(json!("direct"), mode);
     board.wait_status(&old, "pinned", 1);
 }
+
+#[test]
+fn a_direct_pin_beside_a_replaced_one_can_be_removed_or_made_recursive() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    let old = pin_first_version(board, &[]);
+    update(board, &old, 2);
+    let statuses = ["rm?recursive=false", "add?recursive=false", "rm?recursive=false"]
+        .map(|call| kubo_call(board, &format!("pin/{call}&arg={old}")).status);
+    assert!(statuses == [500, 200, 200] && survives_a_collection(board, &old), "{statuses:?}");
+    for call in ["recursive=false", "progress=true"] {
+        kubo_call(board, &format!("pin/add?{call}&arg={old}"));
+    }
+    arrive(board, 2);
+    let pin = || board.json("GET", &format!("/allocations/{old}"));
+    becomes(Value::Null, || pin()["requests"].take());
+    assert_eq!(pin()["mode"], "recursive");
+}

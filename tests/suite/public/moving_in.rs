@@ -215,13 +215,16 @@ fn a_service_publishes_nothing_that_is_private_here() {
     let board = &home.peers[0];
     let delegate = board.go_public("--marked");
     board.add_user("ann", &[]);
-    let cids = [board.put("ann/diary", "a diary"), board.put("gone", "removed"), board.put("film", "a film")];
+    let cids = [
+        board.put("ann/diary", "a diary"),
+        board.put("gone", "removed"),
+        board.add_bytes("film", "a film", &[]),
+    ];
     board.does(&["rm", "gone"]);
-    board.does(&["pin", "add", &cids[2]]);
     board.does(&["private", &cids[2]]);
     let service = service(&cids, &delegate);
-    assert!(move_in(board, &service.url, "secret", true).contains(r#""refused":2"#));
     assert!(!import(board, &service.url, "secret", &["--public"]).status.success());
+    assert!(move_in(board, &service.url, "secret", true).contains(r#""refused":2"#));
     let marks = cids
         .map(|cid| board.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"].take());
     assert_eq!(json!(marks), json!([null, null, "false"]));

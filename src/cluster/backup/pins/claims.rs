@@ -33,7 +33,7 @@ impl PinRestore {
         let Some(restore) = self.rules.restore else { return Ok(Vec::new()) };
         let (tree, is_provisional) = (self.service.local.tree(), self.rules.provisional);
         let (mut accepted, mut waiting, mut claims) = (Vec::new(), Vec::new(), Vec::new());
-        for line in lines.extract_if(.., |line| is_provisional || line.pin.is_only_filed()) {
+        for line in lines.extract_if(.., |line| is_provisional || line.is_for_files) {
             let existing = line.existing.as_ref().filter(|_| !line.is_interim);
             if existing.is_some_and(|old| old.mode == PinMode::Recursive) && tree.needs(&line.pin.cid)? {
                 self.report.unchanged += 1;
@@ -49,7 +49,12 @@ impl PinRestore {
             let bytes = tree.restore_claim(&pin.cid)?.map_or(0, |known| known.bytes).max(line.bytes);
             claims.push((
                 pin,
-                RestoreClaim { restore, bytes, was_public: line.is_public && self.rules.public },
+                RestoreClaim {
+                    restore,
+                    bytes,
+                    needs_label: line.json.get("name").is_none(),
+                    was_public: line.is_public && line.may_mark,
+                },
             ));
             waiting.push(line);
         }

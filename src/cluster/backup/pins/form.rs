@@ -1,29 +1,11 @@
 //! Reads the form of `POST /restore/pins`.
 
-use crate::{AddPart, PinOptions, Principal};
+use crate::AddPart;
 use bstr::BString;
 use bytes::Bytes;
-use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use libp2p::PeerId;
-use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::pins::{ListEntry, MAX_ENTRY};
-use pinfold_base::runtime::boxed;
-use pinfold_base::types::{TrackerStatus, PUBLIC_KEY};
-use pinfold_files::uploads::add::BlockUpload;
-use pinfold_files::{BlockGuard, Files};
-use pinfold_ipfs::{car, unixfs};
-use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_peer::timers::Timers;
-use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{RestoreId, RestoreLookup as _, StoredCid};
-use pinfold_state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
+use pinfold_base::input::pins::MAX_ENTRY;
 
 /// The parts of a form, one after the other.
 pub(super) struct FormParts {

@@ -13,7 +13,7 @@ use pinfold_state::Pin;
 impl Importer {
     fn author(&self) -> Files {
         if self.options.is_from_service {
-            self.files.service.view(Principal::stranger())
+            Files { hides_unpublished: true, ..self.files.service.view(Principal::stranger()) }
         } else {
             self.files.clone()
         }
@@ -49,7 +49,11 @@ impl Importer {
         }
         let all = checked.ready.iter().chain(checked.shrinking.iter().map(|shrinking| &shrinking.ready));
         let roots = Vec::from_iter(
-            all.filter(|ready| ready.pin.mode == PinMode::Recursive).map(|ready| (ready.line, ready.pin.cid)),
+            all.filter(|ready| {
+                ready.pin.mode == PinMode::Recursive
+                    && !(author.hides_unpublished && ready.pin.mark() == Some(false))
+            })
+            .map(|ready| (ready.line, ready.pin.cid)),
         );
         for (line, root) in roots {
             let Err(error) = author.check_linked(root, false).await else { continue };

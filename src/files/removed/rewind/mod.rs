@@ -18,11 +18,14 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{RewindReport, SkippedPath};
-use pinfold_state::tree::{Lookup as _, NodePath, Op, OpBatch, REMOVED};
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::{EntryId, Lookup as _, NodePath, Op, OpBatch, Viewer, REMOVED, ROOT};
 use plan::{PlannedStep, RewindPlan};
+use std::collections::HashSet;
 
 /// Maximum steps, and maximum skipped paths, in a report.
 const MAX_LISTED: usize = 1_000;
+const HELD_UP: &str = "it depends on another step that was skipped: rewind again once that can be taken";
 
 impl Files {
     /// Puts back the entries that were removed, replaced or moved since `to`, and removes those added or
@@ -46,12 +49,14 @@ impl Files {
             if !at_once.take_at_once(&mut steps).await? {
                 let tree = self.tree.clone();
                 let ordered = runtime::unblock(move || order::in_safe_order(&tree, steps)).await?;
+                let marked = self.marks_of_parked(&ordered)?;
                 // Retry refused steps once, because a later step may have freed the space that they need.
                 let (mut done, refused) = at_once.take_steps(ordered).await?;
                 let (late, refused) =
                     at_once.take_steps(refused.into_iter().map(|(step, _)| step).collect()).await?;
                 done.extend(late);
                 steps = done;
+                self.mark_again(marked).await?;
                 skipped.extend(
                     refused
                         .into_iter()
@@ -76,10 +81,50 @@ impl Files {
 
     /// How many entries a rewind of this folder may have to keep in memory, up to about `limit`.
     #[boxed]
-    pub async fn rewind_size(&self, folder: &NodePath, limit: usize) -> Result<u64> {
+    pub async fn rewind_size(&self, folder: &NodePath, to: Timestamp, limit: usize) -> u64 {
         let tree = self.tree.clone();
-        let moves = runtime::unblock(move || tree.moves().take(limit).count()).await;
-        Ok(folder.node.files() + self.tree.area(REMOVED)?.files() + moves as u64)
+        let count = move || {
+            let since = to.unix_nanos().max(0);
+            let removed = tree
+                .list(REMOVED)
+                .flatten()
+                .filter(|(_, item)| item.origin.as_ref().is_some_and(|origin| origin.at > since))
+                .take(limit)
+                .map(|(_, item)| item.files())
+                .sum::<u64>();
+            let moved = tree
+                .moves()
+                .filter(|moved| !moved.as_ref().is_ok_and(|moved| moved.former.left_at() <= since));
+            removed + moved.take(limit).count() as u64
+        };
+        folder.node.files() + runtime::unblock(count).await
+    }
+
+    /// The marked entries that pass through Removed, which ends their marks.
+    fn marks_of_parked(&self, steps: &[PlannedStep]) -> Result<Vec<EntryId>> {
+        let parked: HashSet<EntryId> =
+            steps.iter().filter(|step| step.is_interim).filter_map(PlannedStep::removed_id).collect();
+        let mut marked = Vec::new();
+        for id in self.service.local.publicity()?.entries {
+            let is_parked =
+                |path: NodePath| path.area() == ROOT && path.nodes().any(|node| parked.contains(&node.id));
+            marked.extend(self.tree.path_to(id)?.is_some_and(is_parked).then_some(id));
+        }
+        Ok(marked)
+    }
+
+    #[boxed]
+    async fn mark_again(&self, marked: Vec<EntryId>) -> Result<()> {
+        for id in marked {
+            if self
+                .tree
+                .path_to(id)?
+                .is_some_and(|path| path.area() == ROOT && Viewer::Other.sees(path.access()))
+            {
+                self.service.network.change_publicity(PublicChange::MarkEntry(id, true)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Takes all steps in one commit, or none. Returns whether it did.
@@ -118,7 +163,7 @@ impl Files {
             }
             for step in waiting {
                 let refusal = if held_up.holds_up(&step) {
-                    Some(Error::conflict("it depends on another step that was skipped: rewind again"))
+                    Some(Error::conflict(HELD_UP))
                 } else {
                     self.try_commit(step.ops.clone()).await?
                 };
@@ -139,7 +184,7 @@ impl Files {
     async fn prepare_step(&self, step: &mut PlannedStep) -> Result<()> {
         let Some(returning) = &mut step.returning else { return Ok(()) };
         let Some(from) = self.tree.path_to(returning.id)? else { return Ok(()) };
-        if from.area() == REMOVED {
+        if from.area() == REMOVED && returning.from.is_none() {
             self.unmark_added(&from.node).await?;
         }
         if std::mem::take(&mut returning.leaves_remnant) {

@@ -96,15 +96,12 @@ pub(super) fn in_safe_order(tree: &Tree, mut steps: Vec<PlannedStep>) -> Result<
         }
     }
     // Inner entries go first, while their folders are still where the plan has found them.
-    first.sort_by_cached_key(|step| std::cmp::Reverse(depth(tree, step)));
+    first.sort_by_cached_key(|step| {
+        std::cmp::Reverse(step.removed_id().and_then(|id| Some(tree.path_to(id).ok()??.above.len())))
+    });
     steps.retain(|step| !step.ops.is_empty());
     first.append(&mut steps);
     Ok(first)
-}
-
-fn depth(tree: &Tree, removal: &PlannedStep) -> Option<usize> {
-    let Some(Op::Remove { what, .. }) = removal.ops.first() else { return None };
-    Some(tree.path_to(what.id).ok()??.above.len())
 }
 
 /// The folders that refused steps hold up.

@@ -41,10 +41,17 @@ pub(super) struct ReturningEntry {
     pub(super) id: EntryId,
     pub(super) leaves_remnant: bool,
     /// The entry's present path, unless it is in Removed.
-    from: Option<String>,
+    pub(super) from: Option<String>,
 }
 
 impl PlannedStep {
+    pub(super) fn removed_id(&self) -> Option<EntryId> {
+        match self.ops.first()? {
+            Op::Remove { what, .. } => Some(what.id),
+            _ => None,
+        }
+    }
+
     pub(super) fn returning_id(&self) -> Option<EntryId> {
         self.returning.as_ref().map(|returning| returning.id)
     }
@@ -383,6 +390,50 @@ impl RewindPlanner<'_> {
         Ok(())
     }
 
+    /// Leaves a folder where it is if it would carry along what a dropped step was to take out of it.
+    fn drop_carriers(&mut self, is_dropped: &mut [bool]) -> Result<()> {
+        let (tree, steps, mut carriers) = (&self.files.tree, &self.steps, HashSet::new());
+        let above = |id: Option<EntryId>| -> Result<Vec<EntryId>> {
+            Ok(id
+                .map(|id| tree.path_to(id))
+                .transpose()?
+                .into_iter()
+                .flatten()
+                .flat_map(|path| path.above)
+                .map(|folder| folder.id)
+                .collect())
+        };
+        let mut dropped = Vec::from_iter((0..steps.len()).filter(|index| is_dropped[*index]));
+        while !dropped.is_empty() {
+            for step in dropped.drain(..).map(|index| &steps[index]) {
+                let ends_in = |folder| {
+                    std::iter::successors(step.after, |after| steps[*after].after)
+                        .any(|after| steps[after].returning_id() == Some(folder))
+                };
+                carriers.extend(
+                    above(step.returning_id())?
+                        .into_iter()
+                        .filter(|folder| !ends_in(*folder))
+                        .chain(above(step.removed_id())?),
+                );
+            }
+            for (index, step) in steps.iter().enumerate() {
+                let is_carrier = step.returning_id().is_some_and(|id| carriers.contains(&id));
+                if !is_dropped[index] && (is_carrier || step.after.is_some_and(|after| is_dropped[after])) {
+                    is_dropped[index] = true;
+                    dropped.push(index);
+                    self.skipped.extend(
+                        is_carrier.then(|| SkippedPath {
+                            path: step.path.clone(),
+                            reason: super::HELD_UP.to_owned(),
+                        }),
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Leaves out the returns after which a folder would exceed its quota, and the steps that depend on
     /// those.
     fn finish(mut self) -> Result<RewindPlan> {
@@ -424,6 +475,7 @@ impl RewindPlanner<'_> {
             }
             is_dropped.push(is_orphan || is_over);
         }
+        self.drop_carriers(&mut is_dropped)?;
         let kept = self
             .steps
             .into_iter()
