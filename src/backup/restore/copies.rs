@@ -53,8 +53,12 @@ pub fn wait(
         std::thread::sleep(POLL_INTERVAL.max(began.elapsed()));
     }
     each_with_status(client, restored, "pin_error", |pin| {
-        let has_copy = pin.peer_map.values().any(|board| board.status == TrackerStatus::Pinned);
-        report.short_of_copies += u64::from(!(lacks_room && has_copy));
+        // The filter leaves out the boards that have not failed.
+        let has_copy = || -> Outcome<bool> {
+            let (all, _) = client.ask::<GlobalPinInfo>(&Method::GET, &format!("/pins/{}", pin.cid))?;
+            Ok(all.peer_map.values().any(|board| board.status == TrackerStatus::Pinned))
+        };
+        report.short_of_copies += u64::from(!(lacks_room && has_copy()?));
         for board in pin.peer_map.values().filter(|board| board.status == TrackerStatus::PinError) {
             let line = format!("{} {}: {} has no copy: {}", pin.cid, pin.name, board.peername, board.error);
             writeln!(io::stderr(), "{}", plain(&line))?;

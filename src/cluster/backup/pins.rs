@@ -106,6 +106,8 @@ struct PendingLine {
     is_for_files: bool,
     /// Whether it gets its public mark back.
     may_mark: bool,
+    /// Whether too few boards have room for it.
+    is_short: bool,
     bytes: u64,
 }
 
@@ -317,11 +319,8 @@ impl PinRestore {
         let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
         let is_restored =
             existing.as_ref().map_or(Ok(false), |old| self.service.local.tree().is_only_restored(old))?;
-        // Only whoever has the same backup can continue a restore.
-        if !is_restored
-            || self.service.local.tree().restore_claim(&pin.cid)?.map(|claim| claim.restore)
-                != self.rules.restore
-        {
+        // A claim shows nothing, so any admin may continue it.
+        if !(is_restored && self.rules.restore.is_some() && (is_for_files || self.rules.provisional)) {
             self.files.check_cid(&pin.cid)?;
         }
         let is_interim =
@@ -336,6 +335,7 @@ impl PinRestore {
             is_interim,
             is_for_files,
             may_mark,
+            is_short: false,
             bytes: 0,
         })
     }
@@ -359,7 +359,7 @@ impl PinRestore {
                 self.placement.choose(min, max, size)?
             }
         };
-        self.report.short += u64::from(placed.is_short && placed.has_room);
+        line.is_short = placed.is_short;
         (pin.replication_min, pin.replication_max) = (min, max);
         pin.allocations = if min < 0 { Vec::new() } else { placed.receivers.clone() };
         line.json["allocations"] = pin.allocations.iter().map(ToString::to_string).collect();
@@ -416,6 +416,7 @@ impl PinRestore {
             self.import(replacing, PinOptions { accepts_fewer: true, ..PinOptions::default() }).await?,
         );
         pinned.extend(claimed);
+        self.report.short += pinned.iter().filter(|line| line.is_short).count() as u64;
         for lease in leases {
             lease.done();
         }

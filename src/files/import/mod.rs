@@ -38,8 +38,9 @@ use pinfold_peer::principal::Principal;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
     narrowed, noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _,
-    Node, NodePath, Op, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
+    Node, NodePath, Op, RestoreLookup as _, RestoreStep, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
+use pinfold_state::{mark_in, version};
 use queue::CommitQueue;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -417,6 +418,10 @@ impl TreeMerge {
             rebuilds &= !entry.is_folder() || self.fits(entry.size, to).await?;
         }
         ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
+        let is_public = record.claim.added().is_some_and(|added| mark_in(&added.metadata) == Some(true));
+        if is_public && self.files.tree.speaks(version::HIDDEN_CLAIMS)? {
+            ops.extend(entry.cid().map(|cid| Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))));
+        }
         self.queue.reserve(to.id, name);
         self.queue.push(ops, Some(change)).await?;
         Ok(Destination {

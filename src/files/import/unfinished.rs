@@ -7,7 +7,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, Error, Result};
 use pinfold_state::tree::{
-    Lookup as _, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep, StoredCid,
+    Lookup as _, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep, StoredCid, Viewer,
 };
 use pinfold_state::{version, Command, Pin};
 use std::time::Duration;
@@ -74,8 +74,10 @@ impl Files {
                 let pin = || self.service.local.find(&cid);
                 if !self.tree.needs(&cid)? {
                     pin()?.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
-                } else if is_complete && claim.was_public {
-                    if pin()?.is_some_and(|pin| pin.mark().is_none()) {
+                } else if is_complete && claim.was_public && !self.tree.was_shared_again(mark_id(&cid))? {
+                    if pin()?.is_some_and(|pin| {
+                        pin.mark().is_none() && self.tree.shows(&pin, &Viewer::Other) == Ok(true)
+                    }) {
                         self.mark_pin(cid, true).await?;
                     }
                     self.push(&mut batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await?;

@@ -80,6 +80,14 @@ fn a_folder_goes_to_another_zone_if_it_fits_only_there() {
 }
 
 #[test]
+fn a_board_that_is_too_small_for_its_copy_is_only_a_warning() {
+    let (old, new) = (Cluster::of(1), boards(&[10, 100], false));
+    put(&old.peers[0], "Films", "all", 12 * MEGABYTE);
+    let (code, report) = restore_as_previewed(&new.peers[0], &backup_of(&old));
+    assert!(code == 0 && report["notes"].to_string().contains("too few boards"), "{report}");
+}
+
+#[test]
 fn a_preview_knows_what_a_quota_or_a_small_board_refuses() {
     let (old, new) = (Cluster::of(1), boards(&[10], false));
     put(&old.peers[0], "Films", "1", 12 * MEGABYTE);

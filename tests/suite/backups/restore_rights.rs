@@ -107,3 +107,22 @@ fn the_mark_of_an_upload_comes_back_once() {
         peer.does(&["removed", "--empty"]);
     }
 }
+
+#[test]
+fn continuing_a_restore_does_not_bring_back_a_mark_again() {
+    let (old, mut new) = (Cluster::of(1), Cluster::of(1));
+    new.peers[0].split_batches();
+    let (cid, backup, peer) = (
+        old.peers[0].add_bytes("poster", "a poster", &["--public"]),
+        old.local("backup", &[]),
+        &new.peers[0],
+    );
+    old.peers[0].does(&["backup", "--content", &backup]);
+    for commits in (1..20).take_while(|_| peer.names("").is_empty()) {
+        peer.stopping_after(commits, || peer.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+    }
+    peer.does(&["rm", "poster"]);
+    peer.does(&["removed", "--restore", "poster"]);
+    peer.does(&["restore", &backup]);
+    assert_eq!(peer.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], json!(null));
+}

@@ -35,7 +35,15 @@ impl PinRestore {
         let (mut accepted, mut waiting, mut claims) = (Vec::new(), Vec::new(), Vec::new());
         for line in lines.extract_if(.., |line| is_provisional || line.is_for_files) {
             let existing = line.existing.as_ref().filter(|_| !line.is_interim);
-            if existing.is_some_and(|old| old.mode == PinMode::Recursive) && tree.needs(&line.pin.cid)? {
+            let known = tree.restore_claim(&line.pin.cid)?;
+            let is_kept = match known {
+                // Restoring a part of a folder must not end the claim of a restore that has all of it.
+                Some(known) => known.restore != restore && known.bytes > line.bytes,
+                None => {
+                    existing.is_some_and(|old| old.mode == PinMode::Recursive) && tree.needs(&line.pin.cid)?
+                }
+            };
+            if is_kept {
                 self.report.unchanged += 1;
                 accepted.push(line);
                 continue;
@@ -46,7 +54,7 @@ impl PinRestore {
                 self.fail(&[line], &error);
                 continue;
             }
-            let bytes = tree.restore_claim(&pin.cid)?.map_or(0, |known| known.bytes).max(line.bytes);
+            let bytes = known.map_or(0, |known| known.bytes).max(line.bytes);
             claims.push((
                 pin,
                 RestoreClaim {

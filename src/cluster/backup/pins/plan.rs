@@ -64,6 +64,7 @@ impl PinRestore {
         if needs_place && !self.place(&mut line, size.unwrap_or(0)).await?.has_room {
             return Err(no_room());
         }
+        self.report.short += u64::from(line.is_short);
         Ok(())
     }
 }
