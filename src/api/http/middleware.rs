@@ -45,8 +45,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Refuses a request that names private content. Routes that need no login take no CIDs, and a refusal there
-    /// would tell anybody what the cluster has.
+    /// Refuses a request that names private content. Routes that need no login take no CIDs, and a refusal
+    /// there would tell anybody what the cluster has.
     pub fn check_cids(&self, who: RouteAccess, files: &pinfold_files::Files) -> Result<()> {
         self.words().filter(|_| who > RouteAccess::Linked).try_for_each(|word| files.check_named(word))
     }

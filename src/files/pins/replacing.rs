@@ -58,7 +58,8 @@ impl Files {
         self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(old), false)).await
     }
 
-    /// Refuses to end the claims of a CID that the viewer may not see, or a hidden claim that they may not change.
+    /// Refuses to end the claims of a CID that the viewer may not see, or a hidden claim that they may not
+    /// change.
     pub(super) async fn check_ending(&self, cid: Cid) -> Result<()> {
         self.check_cid(&cid)?;
         if self.service.local.find(&cid)?.is_some_and(|pin| pin.replacements().any(|claim| claim.is_hidden)) {

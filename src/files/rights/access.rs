@@ -265,8 +265,8 @@ impl Files {
         }
     }
 
-    /// Whether a block is the root of a pin, and of none that the viewer may see. Its codec makes no difference
-    /// to the store.
+    /// Whether a block is the root of a pin, and of none that the viewer may see. Its codec makes no
+    /// difference to the store.
     pub(super) fn hides_pin(&self, cid: &Cid) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);

@@ -174,8 +174,8 @@ impl Files {
         self.service.local.ipfs().block_reader(false)
     }
 
-    /// Refuses the CID of a folder whose files are mostly private. The state does not know the CIDs that folders
-    /// have had, or that were computed for them. A sample keeps this cheap for all other folders.
+    /// Refuses the CID of a folder whose files are mostly private. The state does not know the CIDs that
+    /// folders have had, or that were computed for them. A sample keeps this cheap for all other folders.
     #[boxed]
     pub(super) async fn check_unpinned_folder(&self, root: Cid) -> Result<()> {
         if self.principal.viewer == Viewer::Board

@@ -36,7 +36,7 @@ fn move_of(step: &mut PlannedStep) -> Option<(&mut ExpectedEntry, EntryId)> {
 impl<'t> FolderReturns<'t> {
     fn of(tree: &'t Tree, steps: &mut [PlannedStep]) -> Result<Self> {
         let mut folders = HashMap::new();
-        for (position, step) in steps.iter_mut().enumerate() {
+        for (position, step) in steps.iter_mut().enumerate().filter(|(_, step)| !step.is_interim) {
             let Some((what, to)) = move_of(step) else { continue };
             let Some(folder) = tree.node(what.id)?.filter(|node| node.is_folder()) else { continue };
             // The other operations replace an entry, whose links and mark pass on, or change permissions.

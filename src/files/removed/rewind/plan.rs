@@ -8,7 +8,9 @@ use crate::{joined, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::types::{AccessLevel, RewindStep, SkippedPath};
-use pinfold_state::tree::{Entry, EntryId, EntrySetting, Lookup as _, Node, NodePath, Op, OwnSettings, ROOT};
+use pinfold_state::tree::{
+    Entry, EntryId, EntrySetting, Lookup as _, Node, NodePath, Op, OwnSettings, DERIVED_IDS, ROOT,
+};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
@@ -142,6 +144,16 @@ fn resetting(entry: &Entry, then: &OwnSettings, is_top: bool) -> Vec<Op> {
     settings.into_iter().flatten().map(|setting| Op::Set(entry.id, setting)).collect()
 }
 
+/// The operation that frees an entry's name. A private folder is only renamed, because the leader would take
+/// it out of Removed between two commits.
+fn parking(node: &Node) -> Result<Op> {
+    Ok(if node.id >= DERIVED_IDS {
+        Op::moving(node, node.folder, Name::new(&format!("rewinding {:016x}", node.id))?)
+    } else {
+        Op::Remove { what: node.expected(), replaced: false }
+    })
+}
+
 impl RewindPlanner<'_> {
     fn find_returning(&mut self) -> Result<()> {
         for id in self.timeline.displaced() {
@@ -248,7 +260,7 @@ impl RewindPlanner<'_> {
                 EntryVerdict::Goes => self.removal(&node, &inside, is_blocking)?,
                 EntryVerdict::Returns if is_blocking && !self.returned.contains(&node.id) => {
                     self.parked.insert(node.id, self.steps.len());
-                    let ops = vec![Op::Remove { what: node.expected(), replaced: false }];
+                    let ops = vec![parking(&node)?];
                     self.steps.push(PlannedStep {
                         ops,
                         path: inside.path,

@@ -253,8 +253,8 @@ impl<'f> Timeline<'f> {
         self.past.contains_key(&id)
     }
 
-    /// The operations that undo what an append-only token has done to an entry's time, mode and preview. `mask`
-    /// maps a copy to its original.
+    /// The operations that undo what an append-only token has done to an entry's time, mode and preview.
+    /// `mask` maps a copy to its original.
     pub(super) fn old_attributes(&self, node: &Node, mask: EntryId) -> Result<Vec<Op>> {
         let then = self.files.tree.attributes_at(node.id ^ mask, self.time)?;
         let then = then.filter(|then| (then.modified, then.mode) != (node.modified, node.mode));
