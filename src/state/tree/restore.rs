@@ -136,6 +136,9 @@ impl TreeEditor<'_> {
             RestoreStep::Release(id, StoredCid(cid)) => match self.txn.restore_claim(&cid)? {
                 Some(claim) if claim.restore == id => {
                     self.relabelled.extend(claim.needs_label.then_some(cid));
+                    if claim.needs_label || !self.txn.needs(&cid)? {
+                        self.dirty_pins.entry(cid).or_default();
+                    }
                     Ok(self.set_restore_claim(&cid, Some(claim), None)?)
                 }
                 _ => Ok(()),
@@ -166,11 +169,11 @@ impl TreeEditor<'_> {
                     claims.shares.files = Some(ClaimShare::of(&pin));
                     pin.allocations = std::mem::take(&mut claims.record.allocations);
                     claims.record = pin;
-                    claims.store(self.txn)?;
+                    pin = claims.keep(self.txn)?;
                 } else {
                     self.txn.put_pin(&pin)?;
                 }
-                self.announced.insert(cid);
+                self.events.push(Event::Pinned(pin.into()));
             }
         }
         Ok(self.set_restore_claim(&cid, self.txn.restore_claim(&cid)?, Some(claim))?)
@@ -194,7 +197,7 @@ impl TreeEditor<'_> {
                 },
             )?;
         }
-        self.dirty_pins.entry(*cid).or_default();
+
         self.txn.replace(claim_key(cid), new.map(|claim| record::encode(FORMAT_19, &claim)))
     }
 
