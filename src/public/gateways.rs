@@ -3,6 +3,7 @@
 use super::dag_stream::DagStream;
 use super::routers::logged;
 use super::PublicNode;
+use crate::web::NO_DIALS;
 use bytes::Bytes;
 use cid::Cid;
 use libp2p::multiaddr::{Multiaddr, Protocol};
@@ -15,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 pub(super) const RAW: &str = "application/vnd.ipld.raw";
+const DIAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(120));
 
 /// The state of a gateway within one search.
@@ -90,8 +92,13 @@ impl Gateway {
 
     async fn fetch_raw(&self, public_node: &PublicNode, cid: Cid) -> Result<Bytes> {
         let path = format!("/ipfs/{cid}?format=raw");
-        let block =
-            public_node.web.ask(&self.url, &path, RAW, None, |answer| answer.bytes(MAX_BLOCK)).await?;
+        let block = loop {
+            match public_node.web.ask(&self.url, &path, RAW, None, |answer| answer.bytes(MAX_BLOCK)).await {
+                // The gateway is not at fault, and its backoff would outlast the limit's minute.
+                Err(error) if error.kind() == NO_DIALS => runtime::sleep(DIAL_RETRY_DELAY).await,
+                answer => break answer?,
+            }
+        };
         runtime::unblock(move || hash::verify(&cid, &block).map(|()| block.into())).await
     }
 }

@@ -4,6 +4,7 @@
 use super::routers::logged;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
+use pinfold_base::error::Kind;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::tls;
 use pinfold_base::web;
@@ -27,6 +28,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a 429 without `Retry-After`.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(60);
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
+
+/// The kind of error for a request that this board's limit on new connections has held back.
+pub(super) const NO_DIALS: Kind = Kind::Cancelled;
 
 pub(super) struct WebClient {
     guard: ConnectionGuard,
@@ -290,7 +294,13 @@ fn begin(agent: &ureq::Agent, head: Builder, body: Option<Vec<u8>>) -> Result<We
 }
 
 fn answer_of(answer: Result<Response<ureq::Body>, ureq::Error>) -> Result<WebResponse> {
-    let (head, body) = answer.map_err(|error| Error::unavailable(error.to_string()))?.into_parts();
+    let failure = |error| match error {
+        ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::QuotaExceeded => {
+            Error::new(NO_DIALS, error.to_string())
+        }
+        error => Error::unavailable(error.to_string()),
+    };
+    let (head, body) = answer.map_err(failure)?.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
     Ok(WebResponse {
         status: head.status.as_u16(),

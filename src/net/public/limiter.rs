@@ -126,7 +126,8 @@ impl ConnectionLimiter {
         };
         if left == 0 {
             state.refused_dials += 1;
-            return Err(io::Error::other(
+            return Err(io::Error::new(
+                io::ErrorKind::QuotaExceeded,
                 "this minute's new connections are used up (new_connections_per_minute)",
             ));
         }

@@ -1,6 +1,7 @@
 //! Fetching whole DAGs from gateways as CARs.
 
 use crate::support;
+use std::io::{BufRead as _, BufReader, Write as _};
 
 use pinfold_ipfs::car;
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
@@ -98,4 +99,32 @@ fn a_stall_of_our_own_disk_does_not_end_the_download() {
     disk.wake();
     board.wait_status(&file, "pinned", 1);
     assert_eq!((requests.try_iter().count(), spare.times_asked_for("format=raw")), (0, 0));
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn our_own_limit_on_connections_is_not_held_against_a_gateway() {
+    let (source, text) = (boards(1, &json!({})), String::from_iter((0..80).map(|n| format!("{n:32}"))));
+    let (file, real) =
+        (source.peers[0].add_bytes("file", &text, &["--chunker", "size-32"]), source.peers[0].gateway());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    // This gateway has no archives, and closes each connection after one block.
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let head = Vec::from_iter(
+                BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()),
+            );
+            let path = head
+                .first()
+                .and_then(|line| line.split(' ').nth(1))
+                .filter(|path| path.contains("format=raw"));
+            let Some(Ok(answer)) = path.map(|path| send(real, "GET", path, &[], None)) else { continue };
+            let _ = client
+                .write_all(&[b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n", &answer.body[..]].concat());
+        }
+    });
+    let home = boards(1, &json!({ "public": "all", "gateways": [url], "new_connections_per_minute": 60 }));
+    // The limit ends after 60 s, and a backoff would end after 75 s.
+    home.peers[0].does(&["pin", "add", "--wait", "--wait-timeout=74s", &file]);
 }
