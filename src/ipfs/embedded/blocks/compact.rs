@@ -97,7 +97,10 @@ impl BlockStore {
         let total = victims.len() as u64;
         let (store, hollow) = (self.clone(), victims.iter().map(|victim| victim.account.hollow).sum());
         let dead = victims.iter().map(|victim| policy.dead_in(&victim.account, victim.length)).sum();
-        let mut demand = runtime::unblock(move || store.space_demand(hollow, dead)).await;
+        let mut demand = match policy {
+            CopyPolicy::NoHoles => runtime::unblock(move || store.space_demand(hollow, dead)).await,
+            _ => 0,
+        };
         for (done, victim) in (0..).zip(victims) {
             self.report_collection(super::CollectionStep::Compacting, done, total);
             let is_sealed = victim.number < current;
@@ -121,10 +124,11 @@ impl BlockStore {
         Ok(left)
     }
 
-    /// How many of the `dead` bytes to free on btrfs, where the `hollow` ones among them still take space.
+    /// How many of the `dead` bytes to free on btrfs, where the `hollow` ones among them still take space. A
+    /// disk that cannot be measured demands nothing.
     fn space_demand(&self, hollow: u64, dead: u64) -> u64 {
         let (Shared { config, folder, .. }, used) = (&*self.shared, self.usage().bytes + hollow);
-        let by_disk = (used + folder.free().unwrap_or(0)).saturating_sub(config.reserve);
+        let by_disk = folder.free().map_or(u64::MAX / 2, |free| (used + free).saturating_sub(config.reserve));
         demand(config.storage_max.map_or(by_disk, |max| max.min(by_disk)), used, dead)
     }
 

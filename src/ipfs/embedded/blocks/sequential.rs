@@ -1,4 +1,4 @@
-//! Reads many blocks in the disk's order, and hashes them together.
+//! Reads many blocks one after the other, and hashes them together.
 //!
 //! Only intact blocks take this way. Any other is read again by [`BlockStore::get`], which deals with the damage.
 
