@@ -131,6 +131,10 @@ impl OwnApi {
         Ok(api)
     }
 
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub fn url(&self) -> String {
         self.url.clone()
     }

@@ -48,7 +48,7 @@ impl Rest {
             Some(cid) => page_of_cid(&pins, &cid, &query, status).await?,
             None => self.listings.counted_page(&pins, query, status).await?,
         };
-        let (results, scope) = (rows(&pins, found).await?, self.cluster.network().widest_scope());
+        let (results, scope) = (rows(&pins, found).await?, self.cluster.network().possible_scope());
         answer(&json!({ "count": count, "totals": totals, "scope": scope, "results": results }))
     }
 

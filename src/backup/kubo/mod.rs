@@ -18,6 +18,7 @@ mod source;
 mod unfinished;
 
 pub use source::{KuboContents, KuboPin};
+pub use unfinished::unfinished_pins;
 
 use crate::restore::sending::{PinSender, RestoreRules};
 use cluster::Destination;
@@ -84,7 +85,9 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
     }
     let has_filestore = settings.as_ref().is_none_or(|settings| settings.has_filestore);
     if options.dry_run {
-        return preview::estimate(kubo, destination, &contents, has_filestore)?.show(
+        let unfinished =
+            if options.was_node == Some(false) { Vec::new() } else { unfinished_pins(client, kubo)? };
+        return preview::estimate(kubo, destination, &contents, &unfinished, has_filestore)?.show(
             &conditions.free_bytes,
             &contents,
             options,
@@ -104,7 +107,7 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
         block_on(kubo.repo_stat()).map_or(0, |stat| stat.repo_size)
     };
     let mut sender = PinSender::new(client, Progress::start("copying", Unit::Bytes, total));
-    (sender.options, sender.failure) = (options.pin_options.clone(), "refused");
+    (sender.options, sender.is_quiet) = (options.pin_options.clone(), true);
     sender.options.switch("plain", true);
     let (walked, fresh, broken) = Default::default();
     let copier = Copier {

@@ -20,12 +20,14 @@ use serde_json::json;
 pub(super) struct Estimate {
     bytes: u64,
     largest: u64,
+    unfinished: usize,
 }
 
 pub(super) fn estimate(
     kubo: &Kubo,
     destination: Destination<'_>,
     contents: &KuboContents,
+    unfinished: &[KuboPin],
     has_filestore: bool,
 ) -> Outcome<Estimate> {
     let (repository, mut stated, mut largest, mut has_unstated) =
@@ -33,7 +35,9 @@ pub(super) fn estimate(
     let files = contents
         .files
         .map(|root| Ok(vec![KuboPin { cid: StoredCid(root), is_direct: false, name: String::new() }]));
-    for page in contents.pages()?.chain(files) {
+    for page in
+        contents.pages()?.chain(files).chain(unfinished.chunks(READ_AHEAD).map(|pins| Ok(pins.to_vec())))
+    {
         let mut page = page?;
         let mut findings = destination.survey(Some(CopyCheck::Pinned), &page)?.into_iter();
         page.retain(|_| {
@@ -57,7 +61,7 @@ pub(super) fn estimate(
     // Pins may share blocks, and only UnixFS states sizes.
     let most = if has_unstated { stated.max(repository) } else { stated };
     let bytes = if has_filestore { most } else { most.min(repository) };
-    Ok(Estimate { bytes, largest: largest.min(bytes) })
+    Ok(Estimate { bytes, largest: largest.min(bytes), unfinished: unfinished.len() })
 }
 
 impl Estimate {
@@ -83,6 +87,12 @@ impl Estimate {
             format!("Would move {}: about {}.", describe(contents, &report.folder), bytes(self.bytes)),
             verdict,
         ];
+        if self.unfinished > 0 {
+            lines.push(format!(
+                "That includes what Kubo has of {} of the cluster.",
+                counted(self.unfinished, "incomplete pin")
+            ));
+        }
         let names = Vec::from_iter(contents.keys.iter().map(|key| format!("{:?}", key.name)));
         lines.extend(
             options
@@ -91,7 +101,8 @@ impl Estimate {
                 .then(|| format!("These keys need --kubo-repo FOLDER: {}.", names.join(", "))),
         );
         let sum = json!({
-            "pins": contents.pins, "files": contents.files.map(|cid| cid.to_string()), "keys": contents.keys.len(),
+            "pins": contents.pins,
+            "unfinished_pins": self.unfinished, "files": contents.files.map(|cid| cid.to_string()), "keys": contents.keys.len(),
             "bytes": self.bytes, "boards_with_room": boards,
         });
         report.print(&lines, &sum)?;

@@ -1,6 +1,7 @@
 //! A pin that a board's Kubo could not complete is not in Kubo's list, but what has arrived of it may be all that
 //! is left.
 
+use super::cluster::Destination;
 use super::copying::{Copier, Origin};
 use super::report::Report;
 use super::KuboPin;
@@ -8,8 +9,10 @@ use hyper::Method;
 use pinfold_base::error::Kind;
 use pinfold_base::runtime::block_on;
 use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::Client;
 use pinfold_cluster::backup::kubo::{CopyCheck, KeptBy, PinFinding};
 use pinfold_cluster::backup::MAX_BLOCKS;
+use pinfold_ipfs::kubo::Kubo;
 use pinfold_ipfs::Ipfs as _;
 use pinfold_state::tree::StoredCid;
 use serde::Deserialize;
@@ -21,19 +24,37 @@ struct StatusLine {
     cid: StoredCid,
 }
 
+/// The cluster's pins that no board has whole, and whose first block Kubo has.
+pub fn unfinished_pins(client: &Client, kubo: &Kubo) -> Outcome<Vec<KuboPin>> {
+    let destination = Destination { client, source: "" };
+    let (mut statuses, mut page, mut begun) =
+        (client.open(&Method::GET, UNFINISHED)?, Vec::new(), Vec::new());
+    while let Some(line) = statuses.next_line()? {
+        let StatusLine { cid } = serde_json::from_slice(&line)
+            .map_err(|error| Failure::Transport(format!("unexpected answer to GET /pins: {error}")))?;
+        page.push(KuboPin { cid, is_direct: false, name: String::new() });
+        if page.len() == MAX_BLOCKS {
+            begun.extend(begun_in(kubo, destination, std::mem::take(&mut page))?);
+        }
+    }
+    begun.extend(begun_in(kubo, destination, page)?);
+    Ok(begun)
+}
+
+fn begun_in(kubo: &Kubo, destination: Destination<'_>, pins: Vec<KuboPin>) -> Outcome<Vec<KuboPin>> {
+    let findings = destination.survey(Some(CopyCheck::Pinned), &pins)?;
+    let is_begun = |(pin, finding): &(KuboPin, PinFinding)| {
+        matches!(finding.kept_by, KeptBy::LastingPin | KeptBy::OtherClaims)
+            && !finding.copies.whole
+            && !block_on(kubo.get_block(&pin.cid.0, false)).is_err_and(|error| error.kind() == Kind::NotFound)
+    };
+    Ok(pins.into_iter().zip(findings).filter(is_begun).map(|(pin, _)| pin).collect())
+}
+
 impl Copier<'_> {
     pub(super) fn move_unfinished(&mut self, report: &mut Report<'_>) -> Outcome {
-        let (mut statuses, mut page, mut begun) =
-            (self.destination.client.open(&Method::GET, UNFINISHED)?, Vec::new(), Vec::new());
-        while let Some(line) = statuses.next_line()? {
-            let StatusLine { cid } = serde_json::from_slice(&line)
-                .map_err(|error| Failure::Transport(format!("unexpected answer to GET /pins: {error}")))?;
-            page.push(KuboPin { cid, is_direct: false, name: String::new() });
-            if page.len() == MAX_BLOCKS {
-                begun.extend(self.begun_in_kubo(std::mem::take(&mut page))?);
-            }
-        }
-        begun.extend(self.begun_in_kubo(page)?);
+        let mut begun = unfinished_pins(self.destination.client, self.kubo)?;
+        begun.retain(|pin| self.known_fault(pin).is_none());
         for page in begun.chunks(MAX_BLOCKS) {
             self.send(page, Origin::Unfinished, false)?;
             for (pin, why) in self.settle(page.to_vec(), Origin::Unfinished)? {
@@ -42,18 +63,5 @@ impl Copier<'_> {
             }
         }
         Ok(())
-    }
-
-    /// The pins that no board has whole, and whose first block Kubo has.
-    fn begun_in_kubo(&self, pins: Vec<KuboPin>) -> Outcome<Vec<KuboPin>> {
-        let findings = self.destination.survey(Some(CopyCheck::Pinned), &pins)?;
-        let is_begun = |(pin, finding): &(KuboPin, PinFinding)| {
-            matches!(finding.kept_by, KeptBy::LastingPin | KeptBy::OtherClaims)
-                && !finding.copies.whole
-                && self.known_fault(pin).is_none()
-                && !block_on(self.kubo.get_block(&pin.cid.0, false))
-                    .is_err_and(|error| error.kind() == Kind::NotFound)
-        };
-        Ok(pins.into_iter().zip(findings).filter(is_begun).map(|(pin, _)| pin).collect())
     }
 }

@@ -20,7 +20,7 @@ use std::thread::JoinHandle;
 const BATCH: usize = 8 << 20;
 /// The maximum size of a response, which may have a message for each pin.
 const MAX_ANSWER: u64 = 16 << 20;
-/// Maximum number of rejection messages kept for the report. All are printed as they arrive.
+/// Maximum number of rejection messages kept for the report.
 const MAX_REASONS: usize = 100;
 
 /// The options of a request; see `PinRules`.
@@ -78,8 +78,8 @@ pub struct PinSender<'a> {
     pub progress: Progress,
     /// Further options for every request.
     pub options: Query,
-    /// What is printed before a refused pin.
-    pub failure: &'static str,
+    /// Whether the caller reports the refusals in [`SentPins::reasons`] itself.
+    pub is_quiet: bool,
     rules: RestoreRules,
     waiting: Vec<QueuedPin>,
     bytes: usize,
@@ -94,7 +94,7 @@ impl<'a> PinSender<'a> {
             client,
             progress,
             options: Query::default(),
-            failure: "not restored",
+            is_quiet: false,
             rules: RestoreRules::default(),
             waiting: Vec::new(),
             bytes: 0,
@@ -156,7 +156,8 @@ impl<'a> PinSender<'a> {
     }
 
     fn report_missing(&self, pin: &Cid, why: &str) -> io::Result<()> {
-        self.progress.print(|| writeln!(io::stderr(), "{}: {pin}: {}", self.failure, plain(why)))
+        let failure = if self.is_quiet { "refused" } else { "not restored" };
+        self.progress.print(|| writeln!(io::stderr(), "{failure}: {pin}: {}", plain(why)))
     }
 
     /// Call it after the last [`PinSender::flush`].
@@ -207,7 +208,9 @@ impl<'a> PinSender<'a> {
                 done.extend(pin.content.is_some().then_some(key));
                 continue;
             };
-            self.report_missing(&pin.cid, error.message())?;
+            if !self.is_quiet || error.kind() == Kind::Corrupt || self.sent.reasons.len() >= MAX_REASONS {
+                self.report_missing(&pin.cid, error.message())?;
+            }
             let sent = &mut self.sent;
             // A board of an earlier release takes nothing of a damaged archive.
             if error.kind() == Kind::Corrupt {

@@ -31,7 +31,7 @@ impl PublishingService {
         by.check_admin("see what is published")?;
         let holders = self.local.consensus().members().into_iter().filter(|member| !member.witness);
         let reports = Vec::from_iter(holders.map(|member| self.network.report(member)));
-        let (boards, scope) = (join_all(reports).await, self.network.widest_scope());
+        let (boards, scope) = (join_all(reports).await, self.network.possible_scope());
         let (view, keys) = (self.files.view(by.clone()), self.local.publicity()?.keys);
         runtime::unblock(move || {
             let names = keys.into_iter().map(|(name, key)| NameReport {

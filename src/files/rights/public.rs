@@ -80,7 +80,7 @@ impl Files {
                 what.node.name
             )));
         }
-        if self.service.network.shares_everything() && Viewer::Other.sees(what.access()) {
+        if self.service.network.may_share_everything() && Viewer::Other.sees(what.access()) {
             Err(Error::conflict(format!(
                 "this cluster shares all its content: move {:?} to a private folder",
                 what.node.name

@@ -182,7 +182,16 @@ impl PublicNetwork {
         };
         self.shares_everything()
             || self.local.holder_ids().iter().any(is_unheard)
-                && self.local.publicity().is_ok_and(|row| row.everything == Some(true))
+                && self.local.publicity().map_or(true, |row| row.everything == Some(true))
+    }
+
+    /// The scope for reports, which must never call public content private.
+    pub fn possible_scope(&self) -> PublicScope {
+        if self.may_share_everything() {
+            PublicScope::All
+        } else {
+            self.widest_scope()
+        }
     }
 
     /// The public board that contacts the public network on this one's behalf; this board itself if it is

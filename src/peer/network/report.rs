@@ -74,7 +74,7 @@ impl PublicNetwork {
 
     #[boxed]
     pub async fn visibilities(&self, cids: Vec<Cid>) -> Vec<PinVisibility> {
-        let scope = if self.shares_everything() { PublicScope::All } else { PublicScope::Marked };
+        let scope = if self.may_share_everything() { PublicScope::All } else { PublicScope::Marked };
         let local = self.local.clone();
         let key_if_public = move |cid: Cid| {
             let pin = local.find(&cid).ok()??;

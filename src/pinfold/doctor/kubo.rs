@@ -1,11 +1,14 @@
 //! What only Kubo keeps, and so would go with its repository.
 
 use super::Finding;
+use pinfold_backup::kubo::unfinished_pins;
 use pinfold_backup::kubo::KuboContents;
 use pinfold_base::advice::command;
+use pinfold_base::error::Error;
 use pinfold_base::runtime::block_on;
 use pinfold_base::text::counted;
 use pinfold_base::Result;
+use pinfold_client::output::Encoding;
 use pinfold_client::own::OwnApi;
 use pinfold_cluster::backup::kubo::{CopyCheck, KeptBy, PinSurvey};
 use pinfold_cluster::kubo_keys::KuboName;
@@ -96,8 +99,18 @@ fn only_there(kubo: &Kubo, api: &OwnApi, check: Option<CopyCheck>) -> Result<Vec
         }
     }
     let files = unknown(Vec::from_iter(contents.files.map(|root| (StoredCid(root), false))), &|_| true)?;
+    let unfinished = check
+        .map_or(Ok(Vec::new()), |_| unfinished_pins(api.client(), kubo))
+        .map_err(|failure| Error::unavailable(failure.sentence(Encoding::Text).unwrap_or_default()))?;
     let kept = [
         example.map(|StoredCid(cid)| format!("{}, such as {cid}", counted(count, "pin"))),
+        unfinished.first().map(|pin| {
+            format!(
+                "parts of {} of the cluster, such as {}",
+                counted(unfinished.len(), "incomplete pin"),
+                pin.cid.0
+            )
+        }),
         files.first().map(|_| "the present version of its files (ipfs files ls)".to_owned()),
         keys.first().map(|_| format!("{}: {}", counted(keys.len(), "IPNS key"), keys.join(", "))),
     ];

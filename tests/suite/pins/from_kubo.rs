@@ -195,7 +195,10 @@ fn stored_parts_and_long_chains_reach_two_boards_and_a_full_store_refuses_only_w
     assert!(import(board, &kubo, &["--dry-run"]).1.contains("does not fit"));
     let (code, text) = import(board, &kubo, &[]);
     assert!(
-        code == 1 && text.contains(&format!("not moved: pin {large}")) && !text.contains(&small),
+        code == 1
+            && text.contains(&format!("not moved: pin {large}"))
+            && !text.contains(&small)
+            && !text.contains("refused: "),
         "{text}"
     );
 }
@@ -261,6 +264,10 @@ fn what_the_cluster_pins_in_part_or_only_for_now_keeps_the_repository() {
     kubo.ok(&["block", "rm", &kubo.add(b"second", &["--pin=false"])]);
     board.json("POST", &format!("/pins/{album}"));
     board.json("POST", &format!("/pins/{followed}?meta-pinfold.follow=/ipns/site.test"));
+    assert!(import(board, &kubo, &["--dry-run"]).1.contains("incomplete pins of the cluster"));
+    let doctor =
+        pinfold().args(["-c", board.path(), "doctor"]).env("IPFS_PATH", kubo.folder()).output().unwrap();
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains("incomplete pins of the cluster"), "{doctor:?}");
     let (code, text) = import(board, &kubo, &[]);
     assert!(
         code == 1
@@ -296,4 +303,5 @@ fn a_board_that_shares_everything_counts_while_it_is_off() {
     cluster.peers[0].stop();
     cluster.peers[0].start(&["daemon"]);
     assert_eq!(cluster.peers[0].json("GET", "/kubo")["shares_everything"], true);
+    assert_eq!(cluster.peers[0].json("GET", "/public/overview")["scope"], "all");
 }
