@@ -8,6 +8,7 @@ use super::serving::conditions::judge;
 use super::serving::page::is_wanted;
 use crate::http::middleware::Call;
 use crate::http::{full, Response};
+use flate2::read::GzDecoder;
 use flate2::{write::GzEncoder, Compression};
 use hyper::header::{self as names, HeaderMap, HeaderValue};
 use pinfold_base::error::{Context as _, Error, Result};
@@ -40,7 +41,7 @@ const STYLE: &str = concat!(
     include_str!("public.css")
 );
 
-/// The name, media type and content of each file.
+/// The name, media type and content of each file. Scripts are compressed by `build.rs`.
 macro_rules! assets {
     ($($script:literal)*) => {
         &[
@@ -48,7 +49,7 @@ macro_rules! assets {
             ("icon.svg", "image/svg+xml", include_bytes!("icon.svg")),
             ("icon.png", PNG, include_bytes!("icon.png")),
             ("app.webmanifest", "application/manifest+json", include_bytes!("app.webmanifest")),
-            $(($script, SCRIPT, include_bytes!($script)),)*
+            $(($script, SCRIPT, include_bytes!(concat!(env!("OUT_DIR"), "/", $script, ".gz"))),)*
         ]
     };
 }
@@ -113,6 +114,11 @@ fn accepts_gzip(request: &HeaderMap) -> bool {
 }
 
 /// Compresses each time: that takes milliseconds, and a cache would take memory on every idle board.
+fn compressed(content: &[u8]) -> Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(content).and_then(|()| encoder.finish()).context("compressing")
+}
+
 fn negotiated(
     request: &HeaderMap,
     kind: &'static str,
@@ -123,13 +129,12 @@ fn negotiated(
     let mut response = match judge(request, &[&tag]) {
         Err(instead) => instead.response(&tag, ""),
         Ok(()) if kind != PNG && accepts_gzip(request) => {
-            let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-            let compressed =
-                encoder.write_all(content).and_then(|()| encoder.finish()).context("compressing")?;
-            let mut response = served(kind, compressed);
+            let mut response =
+                served(kind, if kind == SCRIPT { content.to_vec() } else { compressed(content)? });
             response.headers_mut().insert(names::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             response
         }
+        Ok(()) if kind == SCRIPT => served(kind, std::io::read_to_string(GzDecoder::new(content))?),
         Ok(()) => served(kind, content.to_vec()),
     };
     let headers = response.headers_mut();
@@ -162,8 +167,11 @@ mod tests {
     #[test]
     fn every_script_that_is_imported_is_served() {
         let scripts = ASSETS.iter().filter(|(_, kind, _)| *kind == SCRIPT);
-        let texts = scripts.map(|(.., content)| std::str::from_utf8(content).expect("text"));
+        let texts = Vec::from_iter(
+            scripts.map(|(.., content)| std::io::read_to_string(GzDecoder::new(*content)).expect("text")),
+        );
         let imported: Vec<&str> = texts
+            .iter()
             .flat_map(|text| text.split(" from \"./").skip(1))
             .filter_map(|rest| rest.split('"').next())
             .collect();
