@@ -22,6 +22,8 @@ pub(crate) fn drop_unknown_problems(overview: &mut Overview, headers: &HeaderMap
                     | ProblemKind::Votes
                     | ProblemKind::Leftovers
                     | ProblemKind::Restore
+                    | ProblemKind::Stale
+                    | ProblemKind::Mirror
                     | ProblemKind::Opening
                     | ProblemKind::Backup
                     | ProblemKind::Power

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `save`, `restore`, `reports` | the two commands, and their results |
 //! | `kubo` | moving in from a Kubo, which works like a restore |
+//! | `mirror_disk` | carrying the versions of mirrors on a disk |
 //! | `jobs`, `listing` | running them for a peer; what a peer reads of a folder itself |
 //! | `manifest`, `cid_set` | the files of one backup |
 //! | `files` | which backups a folder has; removing one |
@@ -40,6 +41,7 @@ mod list;
 mod listing;
 pub mod manifest;
 pub mod marks;
+pub mod mirror_disk;
 mod pack;
 mod reading;
 mod records;

@@ -1,11 +1,12 @@
 //! The socket behind the peer's `/machine`. Only root and the peer can open it, and the peer lets only admins
 //! through.
 
-use crate::backup_disk::{self, BackupDiskOffer, BackupDiskState};
 use crate::board::{Board, Job};
 use crate::disks::{self, ContentLocation, Disk};
 use crate::nearby::{self, NearbyBoards, NewBoard};
 use crate::updates::{self, UpdateSource};
+use crate::usb_choice::{self, DiskOffer};
+use crate::usb_mounts::{MountState, BACKUP, MIRROR};
 use crate::{devices, paths, restore_report, settings, setup, web};
 use async_trait::async_trait;
 use hyper::StatusCode;
@@ -32,8 +33,10 @@ struct MachineStatus {
     new_boards: Vec<NewBoard>,
     content: ContentLocation,
     disks: Vec<Disk>,
-    backup_disk: BackupDiskState,
-    disks_for_backups: Vec<BackupDiskOffer>,
+    backup_disk: MountState,
+    disks_for_backups: Vec<DiskOffer>,
+    mirror_disk: MountState,
+    disks_for_mirrors: Vec<DiskOffer>,
     /// What the restore on the set-up page has not brought back.
     not_restored: Vec<String>,
     repository: Option<String>,
@@ -65,6 +68,13 @@ enum Action {
         erase_backups: bool,
     },
     Release {
+        #[serde(default)]
+        forget: bool,
+    },
+    MirrorDisk {
+        id: u64,
+    },
+    ReleaseMirrorDisk {
         #[serde(default)]
         forget: bool,
     },
@@ -104,8 +114,10 @@ impl ControlApi {
                 new_boards,
                 content,
                 disks,
-                backup_disk: backup_disk::state(places, &devices),
-                disks_for_backups: backup_disk::offers(&board, &devices),
+                backup_disk: BACKUP.state(places, &devices),
+                disks_for_backups: usb_choice::offers(&BACKUP, &board, &devices),
+                mirror_disk: MIRROR.state(places, &devices),
+                disks_for_mirrors: usb_choice::offers(&MIRROR, &board, &devices),
                 not_restored: restore_report::load(places),
                 repository: updates::repository(places),
                 restart_needed: updates::is_pending(places),
@@ -153,10 +165,16 @@ fn act(board: &Arc<Board>, action: Action) -> Result<()> {
         }
         Action::BackupDisk { id, erase, erase_backups } => board
             .begin("Preparing the backup disk", move |board| {
-                backup_disk::choose(board, id, erase, erase_backups)
+                usb_choice::choose(board, id, erase, erase_backups)
             }),
         Action::Release { forget } => {
-            board.begin("Releasing the backup disk", move |board| backup_disk::release(board, forget))
+            board.begin("Releasing the backup disk", move |board| BACKUP.release(board, forget))
+        }
+        Action::MirrorDisk { id } => {
+            board.begin("Preparing the mirror disk", move |board| usb_choice::choose_for_mirrors(board, id))
+        }
+        Action::ReleaseMirrorDisk { forget } => {
+            board.begin("Releasing the mirror disk", move |board| MIRROR.release(board, forget))
         }
         Action::Dismiss {} => restore_report::clear(&board.places),
         Action::Update { from } => {

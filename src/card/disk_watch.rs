@@ -1,10 +1,10 @@
-//! Notices disks that come and go: mounts the backup disk, and searches each spare disk for backups once, so
+//! Notices disks that come and go: mounts the chosen disks, and searches each spare disk for backups once, so
 //! that it can sleep afterwards.
 
 use crate::backup_search::{self, DiskFindings};
 use crate::board::Board;
 use crate::devices::{self, Device};
-use crate::{backup_disk, disks};
+use crate::{disks, usb_mounts};
 use parking_lot::{Mutex, MutexGuard};
 use pinfold_base::error::{Context as _, Result};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -69,7 +69,8 @@ pub fn start(board: Arc<Board>) -> Result<()> {
 
 /// Deals with every disk that has come or gone.
 pub fn catch_up(board: &Board, lock: &DiskLock<'_>) -> Result<()> {
-    backup_disk::follow(board, &devices::list_settled()?, lock)?;
+    let devices = devices::list_settled()?;
+    usb_mounts::ROLES.iter().try_for_each(|role| role.follow(board, &devices, lock))?;
     let (mut spare, is_on_disk) = (devices::list()?, disks::is_on_disk(&board.places)?);
     spare.retain(|disk| disk.is_spare(is_on_disk));
     board.disks.searched.lock().retain(|(known, _)| spare.contains(known));

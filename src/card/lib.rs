@@ -6,7 +6,7 @@
 //! | `settings`, `network`, `prepare` | pinfold.txt, and what is made of it early in each boot |
 //! | `stage` | how far the board is set up, on disk |
 //! | `board` | the running service, and its one job at a time |
-//! | `setup`, `restore`, `disks`, `backup_disk`, `updates` | the jobs |
+//! | `setup`, `restore`, `disks`, `usb_choice`, `usb_mounts`, `updates` | the jobs |
 //! | `devices`, `disk_watch`, `backup_search` | which disks are there, and which backups are on them |
 //! | `restore_choices`, `restore_report` | what can be restored; what has come of it |
 //! | `welcome`, `qr` | the set-up page on port 80 |
@@ -21,7 +21,6 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-mod backup_disk;
 mod backup_search;
 mod board;
 mod control;
@@ -43,6 +42,8 @@ mod setup;
 mod stage;
 mod status_file;
 mod updates;
+mod usb_choice;
+mod usb_mounts;
 mod web;
 mod welcome;
 

@@ -3,7 +3,7 @@
 use crate::board::Board;
 use crate::paths::{self, CardPaths};
 use crate::stage::SetupStage;
-use crate::{backup_disk, disks, peer, programs, restore, restore_report, updates};
+use crate::{disks, peer, programs, restore, restore_report, updates, usb_mounts};
 use hyper::Method;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{self, fold};
@@ -248,7 +248,7 @@ fn erase(board: &Board) -> Result<Option<String>> {
         SetupStage::Erasing.save(places)?;
     }
     peer::stop(places)?;
-    backup_disk::forget(places, &board.disks.lock())?;
+    usb_mounts::ROLES.iter().try_for_each(|role| role.forget(places, &board.disks.lock()))?;
     restore_report::clear(places)?;
     let others = [places.at(disks::CONTENT)].into_iter().chain(updates::owners_files(places));
     lookup::list(places.peer().path())?

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`hosts`], [`saved_login`], [`own`] | where the API is: by flag, by login, or by a folder on this machine |
+//! | [`certificate`] | trusting a server by its fingerprint |
 //! | [`stream`], [`form`] | responses and uploads of any size |
 //! | [`older_boards`] | boards that lack a route |
 //! | [`upgrade_order`] | when the cluster can spare the local peer |
@@ -22,6 +23,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+pub mod certificate;
 pub mod failure;
 pub mod form;
 pub mod hosts;

@@ -14,6 +14,7 @@
 //! | [`BackupJobService`] | this board's running backup or restore |
 //! | [`HealthService`] | the ping, this board's sensors and history, and the last survey of the content |
 //! | [`PublishingService`] | the workers that announce content and names |
+//! | [`MirrorService`] | the running updates of mirrors, and this board's job for their disks |
 //! | [`BackupService`], [`EventService`] | nothing; the subscriptions |
 //!
 //! # Invariants
@@ -39,6 +40,7 @@ mod events;
 pub mod fuzz;
 mod health;
 mod membership;
+pub mod mirrors;
 mod naming;
 pub mod notices;
 mod peer_view;
@@ -64,6 +66,7 @@ pub use membership::trust::{GuestReply, GuestRequest, JoinHandler};
 pub use membership::witness::join as join_as_witness;
 pub use membership::zones::parse_zone;
 pub use membership::{content_key, founding, MembershipService};
+pub use mirrors::MirrorService;
 pub use naming::{NameService, OpenPage, PageEndpoint};
 pub use pinfold_files::pins::bulk::{ImportSummary, PlannedPin, RefusedLine};
 pub use pinfold_files::uploads::add::{
@@ -123,6 +126,7 @@ struct Services {
     health: Arc<HealthService>,
     publishing: Arc<PublishingService>,
     backups: Arc<BackupService>,
+    mirrors: Arc<MirrorService>,
     backup_jobs: Arc<BackupJobService>,
     events: Arc<EventService>,
     tasks: Mutex<Vec<smol::Task<()>>>,
@@ -156,7 +160,10 @@ impl Cluster {
             &backup_jobs,
         );
         let publishing = PublishingService::new(&local, &metrics, &secrets, &network, &pins, &files, &health);
-        let backups = BackupService::new(&local, &metrics, &secrets, &network, &placement, &pins, &files);
+        let mirrors =
+            MirrorService::new(&local, &metrics, &secrets, &network, &placement, &pins, &files, &backup_jobs);
+        let backups =
+            BackupService::new(&local, &metrics, &secrets, &network, &placement, &pins, &files, &mirrors);
         let events = EventService::new(&local);
 
         local.start();
@@ -174,6 +181,7 @@ impl Cluster {
             files.start(),
             accounts.start(),
             publishing.start(),
+            mirrors.start(),
         ];
         let tasks = Mutex::new(tasks.into_iter().flatten().collect());
         Ok(Cluster(Arc::new(Services {
@@ -191,6 +199,7 @@ impl Cluster {
             health,
             publishing,
             backups,
+            mirrors,
             backup_jobs,
             events,
             tasks,
@@ -260,6 +269,10 @@ impl Cluster {
 
     pub fn publishing(&self) -> &Arc<PublishingService> {
         &self.0.publishing
+    }
+
+    pub fn mirrors(&self) -> &Arc<MirrorService> {
+        &self.0.mirrors
     }
 
     pub fn backups(&self) -> &Arc<BackupService> {

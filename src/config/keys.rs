@@ -116,6 +116,8 @@ section! {
         versions_kept_for: Duration = secs(30 * 24 * 3_600), Optional, Zero;
         /// Absolute folders in which admins may schedule and restore backups.
         backup_places: Vec<String> = Vec::new(), Optional, List;
+        /// Absolute folders in which disks for mirrors are mounted, for admins on the page.
+        mirror_places: Vec<String> = Vec::new(), Optional, List;
     }
 }
 

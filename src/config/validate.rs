@@ -150,10 +150,12 @@ fn cluster(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
         );
     }
     let is_place = |place: &str| place.starts_with('/') && place.split('/').all(|name| name != "..");
-    if let Some(place) = c.backup_places.iter().find(|place| !is_place(place)) {
-        return fail(format!(
-            "cluster.backup_places has {place:?}; write an absolute path without \"..\", like \"/media/backup\""
+    for (kind, places) in [("backup", &c.backup_places), ("mirror", &c.mirror_places)] {
+        if let Some(place) = places.iter().find(|place| !is_place(place)) {
+            return fail(format!(
+            "cluster.{kind}_places has {place:?}; write an absolute path without \"..\", like \"/media/{kind}\""
         ));
+        }
     }
     if c.listen_tcp().is_empty() {
         return fail(match c.listen_multiaddress.first() {

@@ -50,7 +50,7 @@ impl Files {
 
     pub(super) fn check_movable(&self, from: &NodePath, folder: EntryId) -> Result<()> {
         if from.node.folder == folder {
-            self.check_owner(from)
+            self.check_write(from).and(self.check_owner(from))
         } else {
             self.check_removable(from)
         }

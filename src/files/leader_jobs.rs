@@ -9,6 +9,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::principal::Principal;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{Lookup as _, Node, Op, STAGED};
 use smol::Task;
 use std::sync::Arc;
@@ -130,7 +131,9 @@ impl Worker for LeaderWorker {
 impl Files {
     /// Discards the staged folders that have not changed since the previous round.
     async fn drop_abandoned(&self, before: &mut Vec<Node>) -> Result<()> {
-        let staged = self.tree.children(STAGED, b"", pinfold_state::Command::MAX_BATCH)?;
+        let mut staged = self.tree.children(STAGED, b"", pinfold_state::Command::MAX_BATCH)?;
+        let working_data = self.tree.working_data()?;
+        staged.retain(|node| !working_data.contains(&node.id));
         let ops = staged
             .iter()
             .filter(|node| before.contains(node))

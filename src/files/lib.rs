@@ -77,6 +77,7 @@ use pinfold_peer::network::PublicNetwork;
 use pinfold_peer::pins::PinService;
 use pinfold_peer::placement::PlacementService;
 use pinfold_peer::principal::Principal;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, Lookup as _, MoveHistory, Node, NodePath, Op, OpBatch, Tree, TreeChange,
     TreeWalk, Viewer, FIRST_ID,
@@ -183,7 +184,7 @@ fn now() -> i64 {
 }
 
 /// Ids count up from a random start, so that the index rows of one upload share their pages.
-pub(crate) fn new_id() -> Result<u64> {
+pub fn new_id() -> Result<u64> {
     static LAST: Mutex<u64> = Mutex::new(0);
     let mut last = LAST.lock();
     *last = if *last == 0 { FIRST_ID + random::id()? / 2 } else { *last + 1 };
@@ -246,7 +247,16 @@ impl Files {
     }
 
     pub fn may_write(&self, path: &NodePath) -> Result<bool> {
+        Ok(self.is_permitted(path)? && !self.is_mirrored(path)?)
+    }
+
+    /// Whether the caller's rights allow writing. In a mirror, they then allow settings and links.
+    fn is_permitted(&self, path: &NodePath) -> Result<bool> {
         Ok(self.right(path)? == AccessLevel::Write)
+    }
+
+    pub fn is_mirrored(&self, path: &NodePath) -> Result<bool> {
+        Ok(self.tree.mirroring()?.covers(path))
     }
 
     /// What the caller may do with something in any area.
@@ -270,7 +280,12 @@ impl Files {
     }
 
     pub fn check_write(&self, path: &NodePath) -> Result<()> {
-        if self.may_write(path)? {
+        self.check_permitted(path)?;
+        self.tree.mirroring()?.check_outside(path)
+    }
+
+    fn check_permitted(&self, path: &NodePath) -> Result<()> {
+        if self.is_permitted(path)? {
             return Ok(());
         }
         let fix = if self.principal.scope.is_some() {

@@ -45,7 +45,7 @@ impl Files {
     /// Applies settings. Returns notes for the user about their side effects.
     #[boxed]
     pub async fn set(&self, what: &NodePath, settings: Vec<EntrySetting>) -> Result<Vec<String>> {
-        self.check_write(what)?;
+        self.check_permitted(what)?;
         let mut ops = Vec::new();
         let mut notes = Vec::new();
         let mut records = Vec::new();

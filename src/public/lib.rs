@@ -50,6 +50,7 @@ pub use catalogue::{PublicRoot, ReviewProgress};
 pub use link_proof::PrivateLinks;
 pub use own_gateway::not_public;
 pub use probe::Probe;
+pub use search::MirrorSearch;
 pub use web::retry_after;
 
 use bytes::Bytes;

@@ -16,7 +16,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::types::PinMode;
 use pinfold_ipfs::embedded::{bitswap, FetchPurpose, FetchSession};
 use pinfold_ipfs::unixfs;
@@ -177,6 +177,25 @@ impl FetchSession for SearchHandle {
 
     fn progress(&self) -> Option<String> {
         self.running.get().map(|(search, _)| search.progress())
+    }
+}
+
+/// A search for a mirror. It asks for no [proofs](crate::link_proof), because a mirror never takes a linked block from
+/// the store. The caller must know that the CIDs came from outside.
+pub struct MirrorSearch((Arc<Search>, smol::Task<()>));
+
+impl MirrorSearch {
+    pub fn new(public_node: Arc<PublicNode>, root: Cid) -> MirrorSearch {
+        MirrorSearch(SearchHandle::new(public_node, FetchPurpose::Read).start(root))
+    }
+
+    #[boxed]
+    pub async fn fetch(&self, cid: Cid) -> Result<Bytes> {
+        let (search, _) = &self.0;
+        if search.public_node.is_closed() {
+            return Err(Error::unavailable("this board has left the public network"));
+        }
+        search.fetch(cid).await
     }
 }
 

@@ -4,10 +4,8 @@
 use super::routers::logged;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
-use pinfold_base::error::Kind;
-use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::tls;
-use pinfold_base::web;
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::{tls, web};
 use pinfold_net::public::ConnectionLimiter;
 use smol::lock::Semaphore;
 use std::collections::HashMap;

@@ -63,6 +63,8 @@ pub(super) const FORMAT_18: u8 = 18;
 pub(super) const FORMAT_19: u8 = 19;
 /// Introduced with cluster version 21.
 pub(super) const FORMAT_20: u8 = 20;
+/// Introduced with cluster version 22.
+pub(super) const FORMAT_21: u8 = 21;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 21;
+pub const SPOKEN: u16 = 22;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -91,9 +91,12 @@ pub const HANDOVERS: u16 = 21;
 /// From this version on every board can say whether it holds content apart from a given Kubo.
 pub const KUBO_IMPORT: u16 = 21;
 
+/// From this version on there are sources and mirrors.
+pub const MIRRORS: u16 = 22;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 21] = [
+const RELEASES: [((u64, u64), u16); 22] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -115,6 +118,7 @@ const RELEASES: [((u64, u64), u16); 21] = [
     ((0, 24), REPLACEMENTS),
     ((0, 25), HIDDEN_CLAIMS),
     ((0, 26), HIDDEN_FILES),
+    ((0, 27), MIRRORS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only

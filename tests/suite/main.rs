@@ -194,6 +194,15 @@ mod machine {
     mod wear;
 }
 
+mod mirrors {
+    mod disk;
+    mod network;
+    mod page;
+    mod recovery;
+    mod search;
+    mod untrusted;
+}
+
 mod backups {
     mod backup;
     mod backup_folder;

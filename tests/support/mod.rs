@@ -29,6 +29,7 @@ pub mod linear;
 pub mod logins;
 pub mod loop_disk;
 pub mod mdns;
+pub mod mirrors;
 pub mod nemesis;
 pub mod node_cluster;
 mod ports;

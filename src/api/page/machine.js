@@ -4,6 +4,7 @@ import { ask, at, button, bytes, make, moment, reasonOf, renewLines, seconds } f
 import { agreed, checkbox, choice, field, report, showError, showForm, toast } from "./controls.js";
 import { backupsOn, diskName, erasing, hasBackups } from "./erasing.js";
 import { ownHost } from "./failover.js";
+import { mirrorDiskParts, mirrorOffer } from "./mirror-card.js";
 import { named } from "./names.js";
 import { UNENCRYPTED } from "./schedule.js";
 
@@ -23,7 +24,7 @@ const BACKUP_DISK = {
   released: "The backup disk is released. It is used again when you next plug it in.",
 };
 
-/** @typedef {import("./erasing.js").Disk & { usable?: string | null, forFiles?: boolean, forBackups?: boolean }} OfferedDisk */
+/** @typedef {import("./erasing.js").Disk & { usable?: string | null, forFiles?: boolean, forBackups?: boolean, forMirrors?: boolean }} OfferedDisk */
 
 let timer;
 /** What the board says of itself, with its id as `peer`. At the cluster's name, that can be another board each time. */
@@ -83,7 +84,7 @@ function diskLine(disk) {
   const forBackups = disk.forBackups ? [offer("Use it for backups …", () => useForBackups(disk))] : [];
   const forFiles = disk.forFiles ? [offer(hasBackups(disk) ? "Erase it for files …" : "Use it for files …", () => useDisk(disk))] : [];
   if (hasBackups(disk)) return line(named(`A backup disk is here: ${diskName(disk)}. ${backupsOn(disk)}`), ...forBackups, ...forFiles);
-  return line(named(`A disk is here: ${diskName(disk)}.`), ...forFiles, ...forBackups);
+  return line(named(`A disk is here: ${diskName(disk)}.`), ...forFiles, ...forBackups, ...mirrorOffer(disk, offer, order));
 }
 
 /** @param {OfferedDisk & { state: string, reason?: string }} disk */
@@ -106,6 +107,7 @@ async function showNotRestored(sentences) {
 function offeredDisks() {
   const all = new Map(machine.disks.map((disk) => [disk.id, { ...disk, forFiles: true }]));
   for (const disk of machine.disks_for_backups ?? []) all.set(disk.id, { ...all.get(disk.id), ...disk, forBackups: true });
+  for (const disk of machine.disks_for_mirrors ?? []) all.set(disk.id, { ...all.get(disk.id), ...disk, forMirrors: true });
   return [...all.values()];
 }
 
@@ -148,6 +150,7 @@ const LINES = {
   board: (board) => line(named(`A new board is here: ${board.name}. Add it?`), offer("Add it …", () => adopt(board))),
   disk: diskLine,
   backupDisk: backupDiskLine,
+  mirrorDisk: (disk) => line(...mirrorDiskParts(disk, offer, order)),
   notRestored: (sentences) => line("Not everything in the backup came back.", offer("Show what is missing …", () => showNotRestored(sentences))),
   clock: () => line("This board has no time server, and its clock differs from yours.", offer("Set it to this device's time", () => order("clock", { now: seconds() }))),
   job: ({ text, state }) => line(state === "running" ? make("p", { role: "status" }, named(`${text} …`)) : report(text, state === "failed" ? "state" : "")),
@@ -160,13 +163,13 @@ const LINES = {
 };
 
 function showMachine() {
-  const { job, new_boards, problems, backup_disk, not_restored } = machine;
+  const { job, new_boards, problems, backup_disk, mirror_disk, not_restored } = machine;
   const disks = offeredDisks();
   const each = (kind, items) => items.map((item) => [kind, item]);
   const runs = job?.state === "running";
   const isOff = !machine.time_server && Math.abs(Date.parse(machine.now) - Date.now()) > DRIFT;
   // A built-in disk is always there, so it is no news. Nor is one that was just released.
-  const isNews = (disk) => disk.usb && disk.id !== backup_disk?.id;
+  const isNews = (disk) => disk.usb && disk.id !== backup_disk?.id && disk.id !== mirror_disk?.id;
   const news = runs ? [["job", job]] : [...each("board", new_boards), ...each("disk", disks.filter(isNews)), ...(isOff ? [["clock", null]] : [])];
   if (not_restored?.length) news.unshift(["notRestored", not_restored]);
   show(at("news"), news);
@@ -174,6 +177,7 @@ function showMachine() {
   at("machine").hidden = false;
   show(at("machine").querySelector("ul"), [...(job && !runs ? [["job", job]] : []), ...each("problem", problems), ["content", machine.content],
     ...(backup_disk ? [["backupDisk", backup_disk]] : []), ...each("disk", disks.filter((disk) => !isNews(disk))),
+    ...(mirror_disk && mirror_disk.state !== "none" ? [["mirrorDisk", mirror_disk]] : []),
     ["debian", machine.checked], ["pinfold", machine.repository], ["power", machine.restart_needed]]);
 }
 

@@ -14,6 +14,7 @@ import { prepareFiles, showFiles } from "./files.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
 import { showLinks } from "./links.js";
 import { prepareMachine } from "./machine.js";
+import { prepareMirrors, showMirrors } from "./mirrors.js";
 import { preparePeople, showPeople, showTokens } from "./people.js";
 import { preparePins, showPins } from "./pin-list.js";
 import { here, openPlace } from "./places.js";
@@ -30,7 +31,7 @@ const RENEWED_EVERY = 30_000;
 /** Much may happen at once: it is looked at so long after the first of it, in milliseconds. */
 const GATHERED = 1_000;
 
-const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: showPins, public: showPublic, tokens: showTokens, people: showPeople, boards: () => { showInvitations(); showAddress(); showAlerts(); showBackups(); } };
+const PLACES = { files: showFiles, shared: () => { showLinks(); showMirrors(); }, removed: showRemoved, pins: showPins, public: showPublic, tokens: showTokens, people: showPeople, boards: () => { showInvitations(); showAddress(); showAlerts(); showBackups(); } };
 const showPlace = () => PLACES[here().place]();
 
 let overview = null;
@@ -83,6 +84,7 @@ if (visitor) {
   prepareWelcome(visitor);
   prepareAddress();
   prepareAlerts();
+  prepareMirrors();
   prepareBackups(showOverview);
   at("diagnostics").hidden = !visitor.admin;
   if (visitor.admin) watchRecovery();

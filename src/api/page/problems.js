@@ -46,6 +46,7 @@ function remedies({ concern, peer, unfetched }, { replace, remove }) {
     case "backup": return [["Back up now", () => attempt(backUpNow)], ["Change the schedule", () => attempt(changeSchedule)]];
     case "leftovers": return [["Review …", reviewLeftovers]];
     case "restore": return [["Discard the restore …", () => attempt(discardRestores)]];
+    case "stale": case "mirror": return [["Open Mirrors", () => location.assign("#/shared")]];
     case "logins": return [["Open People", () => location.assign("#/people")]];
     case "undelivered": return [["Change the alerts", changeAlerts]];
     case "name": return [["Change the name", press("change-address")]];

@@ -20,12 +20,13 @@ pub(super) fn needed(method: &str, call: &RestCall) -> usize {
         ("GET", "manifest" | "backup", _) | ("POST", "backup", "blocks" | "unfetched") => 2 * ARCHIVE,
         _ if call.body.is_empty() => 0,
         ("POST", "public", "import") => SERVICE_IMPORT,
+        ("POST", "deltas", _) => 2 * ARCHIVE + 4 * whole_body(super::mirrors::MAX_DELTA_REQUEST),
         ("POST", "add", _) => for_add(length, &call.query),
         ("POST", "restore", "tree") | ("POST", "tree", _) => for_upload(length) + whole_body(RESTORED_TREE),
         ("POST", "restore", "accounts") => 2 * whole_body(backup::MAX_ACCOUNTS),
-        ("POST", "pins" | "restore", _) | ("POST", "kubo", "files") | ("PUT", "dav" | "previews", _) => {
-            for_upload(length)
-        }
+        ("POST", "pins" | "restore" | "mirror-imports", _)
+        | ("POST", "kubo", "files")
+        | ("PUT", "dav" | "previews", _) => for_upload(length),
         // The body is held both as text and parsed.
         ("PATCH", "manifest", _) => 3 * whole_body(manifest::MAX_BODY),
         ("POST", "machine", _) => whole_body(MAX_PACKAGE),

@@ -23,6 +23,7 @@ mod links;
 mod machine;
 mod manifest;
 mod memory;
+mod mirrors;
 mod moves;
 mod names;
 mod peers;
@@ -71,9 +72,23 @@ use std::sync::{Arc, Weak};
 /// Largest body with a name and a password, bytes.
 const MAX_FORM: usize = 16 << 10;
 
-/// The routes of the file tree and its backups, which go by paths, not by CIDs, and are not bound to
+/// The routes of the file tree, its backups and mirrors, which go by paths, not by CIDs, and are not bound to
 /// ipfs-cluster's statuses.
-const TREE_ROUTES: [&str; 7] = ["backups", "dav", "files", "previews", "removed", "rewind", "tree"];
+const TREE_ROUTES: [&str; 13] = [
+    "backups",
+    "dav",
+    "deltas",
+    "files",
+    "mirror-imports",
+    "mirror-receipts",
+    "mirror-sync",
+    "mirrors",
+    "previews",
+    "removed",
+    "rewind",
+    "sources",
+    "tree",
+];
 
 pub struct Rest {
     cluster: Cluster,

@@ -213,6 +213,34 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.restore_linked(call).await;
         POST "/restore/accounts" Socket Pinfold Holders "For `pinfold restore`: names the accounts, keys, links and public marks that the cluster lacks; `apply=true` adds them.",
             |api, call| api.restore_accounts(call).await;
+        GET "/mirrors" Owner Pinfold Holders "The `sources` and `mirrors` in folders that you see.",
+            |api, call| api.mirrors("GET", call).await;
+        PUT "/sources/PATH/.." Owner Pinfold Holders "Offers a folder to mirrors, and returns its `name`.",
+            |api, call| api.mirrors("PUT", call).await;
+        PATCH "/sources/PATH/.." Owner Pinfold Holders "JSON with `resume`, or the id of a disk to `assign` or `unassign`.",
+            |api, call| api.mirrors("PATCH", call).await;
+        DELETE "/sources/PATH/.." Owner Pinfold Holders "Ends the offer, and deletes its key.",
+            |api, call| api.mirrors("DELETE", call).await;
+        PUT "/mirrors/PATH/.." Owner Pinfold Holders "Makes a mirror; JSON with `name`, `limit` in bytes, and any of `max_age` and `interval` in seconds, `url` with `token` and `fingerprint`, `public` and `offline`.",
+            |api, call| api.mirrors("PUT", call).await;
+        PATCH "/mirrors/PATH/.." Owner Pinfold Holders "Changes any of those.",
+            |api, call| api.mirrors("PATCH", call).await;
+        POST "/mirrors/PATH/.." Owner Pinfold Holders "Updates it over its network, and returns the `outcome`.",
+            |api, call| api.mirrors("POST", call).await;
+        DELETE "/mirrors/PATH/.." Owner Pinfold Holders "Detaches it into an ordinary folder.",
+            |api, call| api.mirrors("DELETE", call).await;
+        GET "/mirror-receipts/PATH/.." Owner Pinfold Holders "What a mirror has, for `POST /deltas` at its source.",
+            |api, call| api.mirrors("GET", call).await;
+        POST "/mirror-imports/PATH/.." Owner Pinfold Holders "Updates a mirror from the delta in the body.",
+            |api, call| api.mirrors("POST", call).await;
+        GET "/mirror-disks" Admin Pinfold Holders "The disks in `cluster.mirror_places` of each board.",
+            |api, call| api.mirrors("GET", call).await;
+        POST "/mirror-sync" Admin Pinfold Holders "Has the boards sync their disks; JSON that may name one by `peer` and `folder`, and a source to `assign` to it.",
+            |api, call| api.mirrors("POST", call).await;
+        GET "/mirror-sync" Admin Pinfold Holders "The progress of that on each board, and its reports for who started it.",
+            |api, call| api.mirrors("GET", call).await;
+        POST "/deltas" Guest Pinfold Holders "For whoever may read an offered folder: takes its `name` and `receipts`, and returns a CAR archive of what those sites lack.",
+            |api, call| api.delta(call).await;
         GET "/kubo" Owner Pinfold Holders "For `pinfold pin import --from-kubo`: the boards' free space, and whether the cluster shares everything.",
             |api, call| answer(&api.cluster.backups().import_conditions(&call.principal).await?);
         POST "/kubo/pins" Owner Pinfold Holders "For that command: what keeps each of up to 512 CIDs, and whether a store other than that Kubo has it.",
@@ -403,8 +431,8 @@ mod tests {
             let is_own_login = ["/token", "/session", "/users/NAME"].contains(&route.path)
                 || route.who == RouteAccess::Linked;
             // These only read, but their CIDs would not fit into a URL.
-            let is_query =
-                route.method == "POST" && ["/backup/blocks", "/backup/unfetched"].contains(&route.path);
+            let is_query = route.method == "POST"
+                && ["/backup/blocks", "/backup/unfetched", "/deltas"].contains(&route.path);
             assert!(
                 is_own_login || is_query || ["GET", "OPTIONS", "PROPFIND"].contains(&route.method),
                 "{} {}",

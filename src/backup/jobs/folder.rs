@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 const MAX_MARKER: u64 = 64;
 
-pub(super) struct OpenFolder {
+pub(crate) struct OpenFolder {
     file: File,
     /// For messages.
     pub path: PathBuf,
@@ -36,7 +36,7 @@ impl OpenFolder {
         }
     }
 
-    fn open_inside(&self, name: &OsStr, flags: OFlags) -> rustix::io::Result<File> {
+    pub fn open_inside(&self, name: &OsStr, flags: OFlags) -> rustix::io::Result<File> {
         let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         fs::openat(&self.file, name, flags, Mode::RUSR | Mode::WUSR).map(File::from)
     }

@@ -9,12 +9,13 @@
 //! | `reports` | the command's output, without private names |
 
 pub mod child;
-mod folder;
+pub(crate) mod folder;
 mod places;
 pub mod reports;
 
 use crate::inventory::{open_regular, TakeOver};
 use crate::listing;
+use crate::mirror_disk::SyncReport;
 use async_trait::async_trait;
 use child::JobCommand;
 use pinfold_base::error::Result;
@@ -35,6 +36,7 @@ const SCRUB: &str = "--scrub=4";
 
 pub struct ChildRunner {
     places: AllowedPlaces,
+    mirror_places: AllowedPlaces,
     /// Makes a command that runs this program.
     program: fn() -> Command,
 }
@@ -45,7 +47,11 @@ impl ChildRunner {
             paths: config.cluster.backup_places.iter().map(PathBuf::from).collect(),
             peer_folder: std::path::absolute(folder.path()).unwrap_or_else(|_| folder.path().to_owned()),
         };
-        ChildRunner { places, program }
+        let mirror_places = AllowedPlaces {
+            paths: config.cluster.mirror_places.iter().map(PathBuf::from).collect(),
+            ..places.clone()
+        };
+        ChildRunner { places, mirror_places, program }
     }
 
     fn job(&self, reader: &Viewer, progress: SharedProgress) -> JobCommand {
@@ -96,6 +102,27 @@ impl BackupRunner for ChildRunner {
 
     fn read_tree(&self, folder: &str, number: u64, visit: &mut TreeVisitor<'_>) -> Result<()> {
         listing::read_tree(&self.places.open(folder)?.handle(), number, visit)
+    }
+
+    fn mirror_disks(&self, with_unused: bool) -> Vec<String> {
+        self.mirror_places.mirror_disks(with_unused)
+    }
+
+    async fn sync_mirrors(
+        &self,
+        folder: &str,
+        assign: Option<&str>,
+        reader: &Viewer,
+        progress: SharedProgress,
+    ) -> Result<serde_json::Value> {
+        let (places, folder, assign) =
+            (self.mirror_places.clone(), folder.to_owned(), assign.map(|path| format!("--assign={path}")));
+        self.job(reader, progress)
+            .supervise(move |job| {
+                let words = Vec::from_iter(["mirror", "sync", "."].into_iter().chain(assign.as_deref()));
+                Ok(serde_json::json!(job.run_in(&places.open(&folder)?, &words)?.report::<SyncReport>()?))
+            })
+            .await
     }
 
     async fn back_up(&self, record: &ScheduleRecord, progress: SharedProgress) -> Result<BackupTotals> {

@@ -120,6 +120,32 @@ impl AllowedPlaces {
         self.paths.iter().map(survey).collect()
     }
 
+    /// The places, and the disks that are mounted in them, as a desktop mounts them below /media.
+    pub fn mirror_disks(&self, with_unused: bool) -> Vec<String> {
+        let (mut queue, mut found) =
+            (VecDeque::from_iter(self.paths.iter().map(|place| (place.clone(), SEARCH_DEPTH))), Vec::new());
+        for _ in 0..MAX_SEARCHED {
+            let Some((path, depth)) = queue.pop_front() else { break };
+            let Some(open) = path.to_str().and_then(|path| self.open(path).ok()) else { continue };
+            let is_disk = !self.is_on_own_disk(&open);
+            if open.child(crate::mirror_disk::TOP_FOLDER.as_ref()).is_ok_and(|top| top.is_some())
+                || with_unused && is_disk
+            {
+                found.push(path.display().to_string());
+            } else if depth > 0 && !is_disk {
+                queue.extend(
+                    std::fs::read_dir(open.handle())
+                        .into_iter()
+                        .flatten()
+                        .take(MAX_SEARCHED)
+                        .flatten()
+                        .map(|child| (path.join(child.file_name()), depth - 1)),
+                );
+            }
+        }
+        found
+    }
+
     fn search(&self, place: &Path, first: Option<PathBuf>) -> Vec<BackupFolder> {
         let likely = first.into_iter().chain([place.join(DEFAULT_FOLDER)]).map(|path| (path, 0));
         let mut queue = VecDeque::from_iter(likely.chain([(place.to_owned(), SEARCH_DEPTH)]));

@@ -4,8 +4,7 @@
 use super::child::JobOutput;
 use super::folder::OpenFolder;
 use crate::archives::CopySummary;
-use crate::reports::without_names;
-use crate::reports::{BackupReport, PreviewReport, RestoreReport};
+use crate::reports::{without_names, BackupReport, PreviewReport, RestoreReport};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::text::counted;
 use pinfold_base::types::ErrorBody;
@@ -27,7 +26,7 @@ impl JobOutput {
         serde_json::from_reader(BufReader::new(&self.stdout)).ok()
     }
 
-    fn report<T: DeserializeOwned>(&self) -> Result<T> {
+    pub(super) fn report<T: DeserializeOwned>(&self) -> Result<T> {
         self.json().ok_or_else(|| self.failure())
     }
 

@@ -112,7 +112,9 @@ impl AccountPolicy {
                 .notes
                 .extend(withheld.pop().map(|marks| format!("{marks} have ended here since, and stay ended")));
         }
-        let has_any = accounts.sharing != SavedSharing::default() || !accounts.secrets.vault.is_empty();
+        let has_any = accounts.sharing != SavedSharing::default()
+            || !accounts.secrets.vault.is_empty()
+            || !accounts.secrets.mirroring.is_empty();
         if has_any && !self.is_on_board {
             withheld.push("users, tokens, keys, links and public marks".to_owned());
         } else if has_any {
@@ -138,9 +140,11 @@ impl AccountPolicy {
 
 fn accounts_of(saved: &SavedBackup, is_own: bool, folders: &[(EntryId, EntryId)]) -> SavedAccounts {
     let mut secrets = saved.secrets.clone().unwrap_or_default();
-    for scope in secrets.roster.rights.grants.values_mut().filter_map(|grant| grant.scope.as_mut()) {
-        scope.folder =
-            folders.iter().find(|(then, _)| *then == scope.folder).map_or(scope.folder, |(_, now)| *now);
+    let scopes =
+        secrets.roster.rights.grants.values_mut().filter_map(|grant| Some(&mut grant.scope.as_mut()?.folder));
+    // A mirror does not follow: an update would remove the files that the other folder had.
+    for folder in scopes.chain(secrets.mirroring.sources.iter_mut().map(|source| &mut source.folder)) {
+        *folder = folders.iter().find(|(then, _)| then == folder).map_or(*folder, |(_, now)| *now);
     }
     let sharing =
         saved.manifest.as_ref().map(|manifest| manifest.snapshot.sharing.clone()).unwrap_or_default();

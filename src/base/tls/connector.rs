@@ -16,7 +16,11 @@ pub struct TlsConnector(Arc<ClientConfig>);
 impl TlsConnector {
     /// Uses the system's trusted certificates. Returns `None` if there are none.
     pub fn new() -> Option<TlsConnector> {
-        super::config(&super::ServerTrust::System).ok().map(|config| TlsConnector(Arc::new(config)))
+        TlsConnector::trusting(&super::ServerTrust::System).ok()
+    }
+
+    pub fn trusting(trust: &super::ServerTrust) -> Result<TlsConnector, String> {
+        super::config(trust).map(|config| TlsConnector(Arc::new(config)))
     }
 }
 

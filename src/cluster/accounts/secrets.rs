@@ -16,6 +16,7 @@ use pinfold_peer::accounts::fingerprint;
 use pinfold_peer::local::LocalPeer;
 use pinfold_peer::rpc::Handlers;
 use pinfold_state::roster::{Fingerprint, RosterChange};
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::{AlertSecret, Command, Event, SharedAddress};
 use smol::Task;
 use std::collections::BTreeSet;
@@ -156,6 +157,7 @@ impl SecretService {
             .chain(keys)
             .chain(certificate)
             .chain(alerts)
+            .chain(self.local.tree().mirror_secrets()?)
             .filter(|_| !self.local.is_witness())
             .collect())
     }

@@ -48,7 +48,7 @@ impl AccountsReport {
         }
     }
 
-    pub(super) fn note_ended(&mut self, what: &str) {
+    pub(crate) fn note_ended(&mut self, what: &str) {
         self.notes.push(format!("{what} has ended here since, and stays ended"));
     }
 
@@ -62,7 +62,7 @@ impl AccountsReport {
     }
 
     /// Returns whether a missing item should be restored. If not, reports it as missing.
-    pub(super) fn lacks(&mut self, what: &str) -> bool {
+    pub(crate) fn lacks(&mut self, what: &str) -> bool {
         if !self.applied {
             self.missing.push(what.to_owned());
         }
@@ -70,7 +70,7 @@ impl AccountsReport {
     }
 
     /// Whether a change went through. One that the state refuses does not stop the others.
-    pub(super) fn check(&mut self, what: &str, done: Result<()>) -> Result<bool> {
+    pub(crate) fn check(&mut self, what: &str, done: Result<()>) -> Result<bool> {
         match done {
             Ok(()) => Ok(true),
             Err(error) if error.kind().is_deterministic() => {
@@ -99,6 +99,7 @@ impl BackupService {
         for (name, key) in &secrets.keys {
             self.restore_key(name, key, secrets, &mut report).await?;
         }
+        self.mirrors.restore(secrets, *is_own, &mut report).await?;
         // Last, because a restore that is repeated needs --accounts once there are users.
         self.restore_roster(secrets, &mut report).await?;
         Ok(report)
@@ -212,7 +213,7 @@ impl BackupService {
             ));
         } else if report.lacks(WHAT) {
             let command = Command::Alerts(AlertSecret(Some(saved)));
-            report.check(WHAT, self.secrets.commit_secret(secret(secrets, &saved)?, command).await)?;
+            report.check(WHAT, self.secrets.commit_secret(secrets.secret(&saved)?, command).await)?;
         }
         Ok(())
     }
@@ -244,7 +245,7 @@ impl BackupService {
         };
         if known.is_none() {
             let add = PublicChange::AddKey { name: name.clone(), id: key.id.clone(), secret: key.secret };
-            let added = self.secrets.commit_secret(secret(secrets, &key.secret)?, Command::Public(add)).await;
+            let added = self.secrets.commit_secret(secrets.secret(&key.secret)?, Command::Public(add)).await;
             if !report.check(&what, added)? {
                 return Ok(());
             }
@@ -296,7 +297,7 @@ impl BackupService {
         }
         let authority = secrets.roster.authority.filter(|old| here.authority != Some(*old));
         new.authority = authority.filter(|_| report.lacks("the certificate authority"));
-        let needed = new.secrets().map(|wanted| secret(secrets, &wanted)).collect::<Result<Vec<_>>>()?;
+        let needed = new.secrets().map(|wanted| secrets.secret(&wanted)).collect::<Result<Vec<_>>>()?;
         if needed.is_empty() {
             return Ok(());
         }
@@ -308,9 +309,11 @@ impl BackupService {
     }
 }
 
-fn secret(secrets: &SavedSecrets, wanted: &Fingerprint) -> Result<String> {
-    let found = secrets.vault.iter().find(|secret| fingerprint(secret) == *wanted);
-    found
-        .cloned()
-        .ok_or_else(|| Error::invalid("the secrets of the backup are incomplete: restore another one"))
+impl SavedSecrets {
+    pub(crate) fn secret(&self, wanted: &Fingerprint) -> Result<String> {
+        let found = self.vault.iter().find(|secret| fingerprint(secret) == *wanted);
+        found
+            .cloned()
+            .ok_or_else(|| Error::invalid("the secrets of the backup are incomplete: restore another one"))
+    }
 }

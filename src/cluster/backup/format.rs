@@ -1,6 +1,7 @@
 //! What a backup holds besides the pin list. These types are stored as JSON: a change that an older release
 //! would misread needs a new [`FORMAT`].
 
+use crate::mirrors::SavedMirroring;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_state::public::NameKey;
@@ -106,6 +107,8 @@ pub struct SavedSecrets {
     pub keys: BTreeMap<String, NameKey>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alerts: Option<pinfold_state::roster::Fingerprint>,
+    #[serde(default, skip_serializing_if = "SavedMirroring::is_empty")]
+    pub mirroring: SavedMirroring,
     /// What the fingerprints above refer to.
     pub vault: Vec<String>,
     /// The proofs in share link addresses, by link id. The cluster secret itself is never in a backup.
@@ -113,11 +116,12 @@ pub struct SavedSecrets {
 }
 
 impl SavedSecrets {
-    /// Whether they differ in nothing but when tokens were last used.
+    /// Whether they differ in nothing but when tokens were last used, and records last signed.
     pub fn is_like(&self, other: &SavedSecrets) -> bool {
         let unused = |secrets: &SavedSecrets| {
             let mut secrets = secrets.clone();
             secrets.roster.tokens.values_mut().for_each(|token| token.last_used = None);
+            secrets.mirroring.mirrors.iter_mut().for_each(|mirror| mirror.record.clear());
             secrets
         };
         unused(self) == unused(other)

@@ -34,6 +34,7 @@ pub use format::{
 pub use pins::{FailedPin, PinRules, PinsPlan, PinsReport, PlannedLine, CONTENT_PART, MAX_PINS, PIN_PART};
 
 use crate::accounts::secrets::SecretService;
+use crate::MirrorService;
 use pinfold_files::FileService;
 use pinfold_peer::local::LocalPeer;
 use pinfold_peer::metrics::MetricsService;
@@ -54,9 +55,11 @@ pub struct BackupService {
     placement: Arc<PlacementService>,
     pins: Arc<PinService>,
     files: Arc<FileService>,
+    mirrors: Arc<MirrorService>,
 }
 
 impl BackupService {
+    #[allow(clippy::too_many_arguments, reason = "a service is given those that it uses")]
     pub(crate) fn new(
         local: &Arc<LocalPeer>,
         metrics: &Arc<MetricsService>,
@@ -65,6 +68,7 @@ impl BackupService {
         placement: &Arc<PlacementService>,
         pins: &Arc<PinService>,
         files: &Arc<FileService>,
+        mirrors: &Arc<MirrorService>,
     ) -> Arc<Self> {
         Arc::new(BackupService {
             local: local.clone(),
@@ -74,6 +78,7 @@ impl BackupService {
             placement: placement.clone(),
             pins: pins.clone(),
             files: files.clone(),
+            mirrors: mirrors.clone(),
         })
     }
 }

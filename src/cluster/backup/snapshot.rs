@@ -1,10 +1,11 @@
 //! Everything that a backup holds, read at one position of the log.
 
-use super::format::FORMAT_WITHOUT_LIMITS;
 use super::format::{
     BackupHeader, ExtraLine, LeftOut, PublicEntry, SavedSecrets, SavedSharing, SnapshotInfo, FORMAT,
+    FORMAT_WITHOUT_LIMITS,
 };
 use super::{links, BackupService};
+use crate::mirrors::SavedMirroring;
 use crate::{PinPast, Principal};
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -16,8 +17,8 @@ use pinfold_peer::accounts::Vault;
 use pinfold_state::public::{FollowedNames, PublicSettings};
 use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::FrozenState;
-use pinfold_state::tree::LINKED;
-use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer};
+use pinfold_state::tree::mirrors::MirrorNetwork;
+use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer, LINKED};
 use pinfold_state::{AlertSecret, ClusterName, SharedAddress};
 use smol::lock::Semaphore;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ const PAGE_BYTES: usize = 256 << 10;
 
 const BOARDS: &str =
     "the boards themselves: members, invitations, the audit log, service.json and identity.json";
-const SECRETS: &str = "users, tokens, the certificate authority, IPNS keys and the addresses of share links";
+const SECRETS: &str = "users, tokens, the certificate authority, IPNS keys, the settings of sources and mirrors, and the addresses of share links";
 const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
 
@@ -101,6 +102,7 @@ impl BackupService {
             roster: Roster::decode(Roster::row(&*tree.0)?.as_deref())?,
             keys: PublicSettings::read(&*tree.0)?.keys,
             alerts: AlertSecret::read(&*tree.0)?,
+            mirroring: SavedMirroring::of(tree)?,
             vault: Vec::new(),
             addresses: self.files.link_proofs(&*tree.0, snapshot.sharing.links.iter().map(|link| link.id))?,
         };
@@ -195,6 +197,13 @@ fn fill_vault(secrets: &mut SavedSecrets, vault: &Vault) -> Vec<String> {
         .retain(|id, password| copy(password, format!("the password of the link {id:016x}")));
     roster.authority = roster.authority.filter(|key| copy(key, "the certificate authority".to_owned()));
     secrets.keys.retain(|name, key| copy(&key.secret, format!("the IPNS key {name:?}")));
+    secrets.mirroring.sources.retain(|source| copy(&source.key, "a source of mirrors".to_owned()));
+    for network in secrets.mirroring.mirrors.iter_mut().map(|mirror| &mut mirror.settings.network) {
+        if matches!(network, MirrorNetwork::Https { login, .. } if !copy(login, "the address of a mirror's source".to_owned()))
+        {
+            *network = MirrorNetwork::Offline;
+        }
+    }
     secrets.alerts = secrets.alerts.filter(|alerts| copy(alerts, "the alert settings".to_owned()));
     dropped
 }

@@ -97,13 +97,13 @@ impl BackupJobService {
             .ok_or_else(|| Error::conflict("no backups are scheduled: choose a folder for them first"))
     }
 
-    fn runner(&self) -> Result<&Arc<dyn BackupRunner>> {
+    pub(crate) fn runner(&self) -> Result<&Arc<dyn BackupRunner>> {
         self.runner
             .get()
             .ok_or_else(|| Error::unavailable(format!("{} is still starting: try again", self.local.name)))
     }
 
-    async fn on_disk<T: Send + 'static>(
+    pub(crate) async fn on_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn BackupRunner) -> Result<T> + Send + 'static,
     ) -> Result<T> {

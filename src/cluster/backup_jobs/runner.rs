@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub type SharedProgress = Arc<Mutex<JobProgress>>;
 pub type TreeVisitor<'v> = dyn FnMut(EntryRecord) -> Result<ControlFlow<()>> + 'v;
 
-/// Every method refuses a folder outside `cluster.backup_places`. The synchronous methods block. Dropping the
+/// Every method refuses a folder outside the allowed places. The synchronous methods block. Dropping the
 /// future of an async one cancels its job.
 #[async_trait]
 pub trait BackupRunner: Send + Sync {
@@ -62,6 +62,18 @@ pub trait BackupRunner: Send + Sync {
         reader: &Viewer,
         progress: SharedProgress,
     ) -> Result<RestoreSummary>;
+
+    /// The disks in `cluster.mirror_places` that have carried mirrors, or also those that could.
+    fn mirror_disks(&self, with_unused: bool) -> Vec<String>;
+
+    /// Returns the report of `mirror sync`.
+    async fn sync_mirrors(
+        &self,
+        folder: &str,
+        assign: Option<&str>,
+        reader: &Viewer,
+        progress: SharedProgress,
+    ) -> Result<serde_json::Value>;
 }
 
 #[derive(Default, Serialize, Deserialize)]

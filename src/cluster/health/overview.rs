@@ -82,6 +82,10 @@ pub enum ProblemKind {
     Split,
     /// This peer runs without the peers that it was told about.
     Isolated,
+    /// A mirror is older than its owner allows.
+    Stale,
+    /// A mirror lacks files, or a source is paused.
+    Mirror,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -198,6 +202,7 @@ impl HealthService {
             }),
         );
         overview.attention.extend(leftovers.into_iter().map(undecided));
+        overview.attention.extend(crate::mirrors::problems(&self.local)?);
         overview.attention.extend(
             self.local
                 .tree()

@@ -100,6 +100,7 @@ fn raises_alert(concern: ProblemKind) -> bool {
         | ProblemKind::Certificate
         | ProblemKind::Logins
         | ProblemKind::Backup
+        | ProblemKind::Stale
         | ProblemKind::Expired => true,
         // An alert about undelivered alerts would reach only those who already get them.
         ProblemKind::Undelivered
@@ -116,6 +117,7 @@ fn raises_alert(concern: ProblemKind) -> bool {
         | ProblemKind::Votes
         | ProblemKind::Leftovers
         | ProblemKind::Restore
+        | ProblemKind::Mirror
         | ProblemKind::Opening
         | ProblemKind::Isolated
         | ProblemKind::Other => false,
@@ -169,6 +171,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
             "everything that was ever fetched has a reachable copy again".to_owned()
         }
         ProblemKind::Lost => "everything has a reachable copy again".to_owned(),
+        ProblemKind::Stale => "no mirror is older than allowed any more".to_owned(),
         ProblemKind::Short => "everything has enough copies again".to_owned(),
         // Files that were deleted early do not come back.
         ProblemKind::Full if peer.is_empty() => return None,
@@ -206,6 +209,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         | ProblemKind::Votes
         | ProblemKind::Leftovers
         | ProblemKind::Restore
+        | ProblemKind::Mirror
         | ProblemKind::Opening
         | ProblemKind::Isolated
         | ProblemKind::Other => return None,

@@ -205,12 +205,12 @@ impl CatalogueUpdater {
             self.public_node.search_everything(everything && *now == alarms);
             self.public_node.expose_everything(is_clean && *now == alarms);
         }
-        let folders = self.service.network.public_folders().into_iter().map(|(cid, since)| {
+        let folders = self.service.network.public_folders().into_iter().map(|(cid, mode, since)| {
             Ok(PublicRoot {
-                content: PinTask::new(cid, PinMode::Recursive),
+                content: PinTask::new(cid, mode),
                 since,
                 needs_copy: true,
-                is_folder: true,
+                is_folder: mode == PinMode::Recursive,
             })
         });
         let pins = pins.iter().filter_map(|pin| pin.map(|pin| policy.offer(pin, &tree)).transpose());

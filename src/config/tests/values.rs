@@ -179,7 +179,7 @@ fn sample(key: &KeyInfo) -> (String, Value) {
             let [a, b] = ["1.2.3.4", "1.2.3.5"].map(|ip| format!("/ip4/{ip}/tcp/9096/p2p/{PEER}"));
             list(&[&a, &b])
         }
-        "cluster.backup_places" => list(&["/media/one", "/media/two"]),
+        "cluster.backup_places" | "cluster.mirror_places" => list(&["/media/one", "/media/two"]),
         "consensus.raft.init_peerset" => list(&[PEER]),
         "allocator.balanced.allocate_by" => list(&["freespace", "pinqueue"]),
         "consensus.raft.trailing_logs" => ("7".into(), json!(7)),

@@ -4,6 +4,7 @@ use super::{Destination, MergeTarget, TreeMerge, TreeRules};
 use crate::Files;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{opens_wider, Entry, Lookup as _, Node, NodePath, DERIVED_IDS, REMOVED, ROOT};
 
@@ -116,7 +117,10 @@ impl TreeMerge {
             let Some(there) = tree.child(folder.id, &name.key)? else {
                 return Ok(!self.queue.is_reserved(folder.id, name));
             };
-            twin = Some(there).filter(|there| is_twin(entry, there, *name == wanted));
+            twin = Some(there).filter(|there| {
+                is_twin(entry, there, *name == wanted)
+                    && (folder.id != ROOT || tree.mirror(there.id) == Ok(None))
+            });
             Ok(twin.is_some())
         })?;
         Ok(MatchedName { name, twin, known })

@@ -2,9 +2,8 @@
 //! entry, or a copy, which keeps its content until the link ends.
 
 use super::addresses::check_life;
-use crate::compat;
 use crate::rights::access::audited;
-use crate::{link_to_pin, new_id, now, FileService, Files, Subtree};
+use crate::{compat, link_to_pin, new_id, now, FileService, Files, Subtree};
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -102,7 +101,11 @@ impl Files {
     #[boxed]
     pub async fn share(&self, what: &NodePath, options: LinkOptions) -> Result<LinkInfo> {
         self.check_link(&options)?;
-        self.check_write(what)?;
+        if options.upload.is_some() {
+            self.check_write(what)?
+        } else {
+            self.check_permitted(what)?
+        }
         if what.above.is_empty() {
             return Err(Error::invalid("the top folder cannot be shared: choose something in it"));
         }

@@ -34,7 +34,7 @@ impl Files {
         }
         for cid in crate::rights::access::forms_of(cid) {
             if self.tree.any_user(&cid, |path| {
-                Ok(path.area() != DISCARDED && path.remnant().is_none() && !self.may_write(&path)?)
+                Ok(path.area() != DISCARDED && path.remnant().is_none() && !self.is_permitted(&path)?)
             })? {
                 return Err(Error::forbidden(format!(
                     "{cid} is in a folder that you may not change: use the path of your own file"

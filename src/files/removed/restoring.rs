@@ -8,6 +8,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::AccessLevel;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
     Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Op, OwnSettings,
     RemovalOrigin, REMOVED, ROOT,
@@ -84,7 +85,12 @@ impl Files {
             || removed.content.is_some()
             || scopes.any(|scope| scope.folder == removed.id);
         let there = self.tree.child(folder, &Name::new(&removed.name)?.key)?;
-        Ok(there.filter(|there| !stays_apart && there.is_folder() && there.access() == removed.own_access()))
+        Ok(there.filter(|there| {
+            !stays_apart
+                && self.tree.mirror(there.id) == Ok(None)
+                && there.is_folder()
+                && there.access() == removed.own_access()
+        }))
     }
 
     /// Moves the contents of a removed folder into an existing one.
@@ -117,7 +123,7 @@ impl Files {
         Ok(PlacedEntry { path, entry: there.entry, existed: true, ..PlacedEntry::default() })
     }
 
-    /// The folder to restore an entry to: its original one, unless that is gone or has moved to where other
+    /// The folder to restore an entry to: its original one, unless that is gone, is in a mirror, or has moved to where other
     /// users read it. Missing ancestors are recreated with their former permissions and settings.
     async fn folder_for(&self, removed: &NodePath) -> Result<EntryId> {
         let origin = removed.removed_from().unwrap_or_default();
@@ -132,9 +138,9 @@ impl Files {
             let has_same_readers = |now: &NodePath| {
                 now.access() == origin.access.as_ref() || now.top().map(|top| top.id) == old_top
             };
-            if let Some(now) =
-                self.tree.path_to(ancestor.id)?.filter(|now| now.area() == ROOT && has_same_readers(now))
-            {
+            if let Some(now) = self.tree.path_to(ancestor.id)?.filter(|now| {
+                now.area() == ROOT && has_same_readers(now) && self.is_mirrored(now) == Ok(false)
+            }) {
                 (missing, folder) = (above, Some(now.node.id));
                 break;
             }
@@ -160,7 +166,9 @@ impl Files {
         let mut there = None;
         let name = name.or_numbered(true, |name| {
             there = self.tree.child(above, &name.key)?;
-            Ok(there.as_ref().is_none_or(|there| there.is_folder() && there.access() == access))
+            Ok(there.as_ref().is_none_or(|there| {
+                there.is_folder() && there.access() == access && self.tree.mirror(there.id) == Ok(None)
+            }))
         })?;
         if let Some(there) = there {
             return Ok(there.id);

@@ -144,8 +144,8 @@ impl Files {
         Ok(())
     }
 
-    pub(crate) fn check_owner(&self, what: &NodePath) -> Result<()> {
-        self.check_write(what)?;
+    pub fn check_owner(&self, what: &NodePath) -> Result<()> {
+        self.check_permitted(what)?;
         if what.above.is_empty() {
             return Err(Error::forbidden(
                 "this cannot be done to the top folder itself: name something in it",
@@ -162,7 +162,7 @@ impl Files {
     }
 
     pub(crate) fn check_removable(&self, what: &NodePath) -> Result<()> {
-        self.check_owner(what)?;
+        self.check_write(what).and(self.check_owner(what))?;
         if what.node.as_folder().is_some_and(|folder| folder.quota.is_some()) {
             self.principal.check_admin("move, replace or remove a folder that has a quota")?;
         }

@@ -10,14 +10,14 @@ impl Files {
     /// The allowed actions for an entry that the caller has already looked up, in the tree or in Removed.
     pub fn actions(&self, id: EntryId) -> Result<Vec<FileAction>> {
         let Some(path) = self.tree.path_to(id)? else { return Ok(Vec::new()) };
-        if !self.may_write(&path)? {
+        if !self.is_permitted(&path)? {
             return Ok(Vec::new());
         }
         let origin = path.top().and_then(|top| top.origin.as_ref());
         let access = origin.map_or(path.access(), |origin| origin.access.as_ref());
         let all = [
-            (FileAction::Write, true),
-            (FileAction::Rename, origin.is_none() && self.check_owner(&path).is_ok()),
+            (FileAction::Write, self.may_write(&path)?),
+            (FileAction::Rename, origin.is_none() && self.check_movable(&path, path.node.folder).is_ok()),
             (FileAction::Remove, origin.is_none() && self.check_removable(&path).is_ok()),
             (FileAction::Manage, self.principal.manages(access)),
         ];

@@ -80,7 +80,10 @@ impl Files {
                 what.node.name
             )));
         }
-        if self.service.network.may_share_everything() && Viewer::Other.sees(what.access()) {
+        if self.service.network.may_share_everything()
+            && Viewer::Other.sees(what.access())
+            && !self.is_mirrored(what)?
+        {
             Err(Error::conflict(format!(
                 "this cluster shares all its content: move {:?} to a private folder",
                 what.node.name

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt as _};
-use holder::PendingCommit;
+pub use holder::PendingCommit;
 use listing::{ItemQueue, UploadItem, UploadListing};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::raw;

@@ -3,7 +3,10 @@
 use super::PublicNetwork;
 use cid::Cid;
 use parking_lot::Mutex;
-use pinfold_state::tree::EntryId;
+use pinfold_base::error::Result;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
+use pinfold_state::tree::{EntryId, Lookup as _, ROOT};
+use pinfold_state::PinMode;
 use std::collections::BTreeMap;
 
 pub(super) type MarkedEntries = Mutex<BTreeMap<EntryId, MarkedEntry>>;
@@ -16,9 +19,45 @@ pub struct MarkedEntry {
     pub is_current: bool,
 }
 
+/// By offered folder.
+pub(super) type PublishedVersions = Mutex<BTreeMap<EntryId, PublishedVersion>>;
+
+pub struct PublishedVersion {
+    pub root: Cid,
+    pub index: Cid,
+    pub since: i64,
+}
+
 impl PublicNetwork {
-    /// The CIDs of the marked files and folders, which no pin keeps.
-    pub fn public_folders(&self) -> Vec<(Cid, i64)> {
-        self.folders.lock().values().filter_map(|marked| marked.root).collect()
+    /// The CIDs of the marked files and folders, which no pin keeps, and of the versions of marked sources.
+    pub fn public_folders(&self) -> Vec<(Cid, PinMode, i64)> {
+        let mut all = Vec::from_iter(
+            self.folders
+                .lock()
+                .values()
+                .filter_map(|marked| marked.root)
+                .map(|(cid, since)| (cid, PinMode::Recursive, since)),
+        );
+        let offers = self.local.tree().mirroring().unwrap_or_default().offers;
+        for (folder, version) in self.versions.lock().iter() {
+            if offers.contains_key(folder) && self.is_marked(*folder) == Ok(true) {
+                // The files are served only as they are now.
+                all.extend([
+                    (version.root, PinMode::Direct, version.since),
+                    (version.index, PinMode::Recursive, version.since),
+                ]);
+            }
+        }
+        all
+    }
+
+    /// Whether an entry or a folder above it has a public mark.
+    pub fn is_marked(&self, id: EntryId) -> Result<bool> {
+        let marks = self.local.publicity()?.entries;
+        Ok(self
+            .local
+            .tree()
+            .path_to(id)?
+            .is_some_and(|path| path.area() == ROOT && path.nodes().any(|node| marks.contains(&node.id))))
     }
 }

@@ -65,6 +65,7 @@ pub struct PublicNetwork {
     pub public_node: Mutex<Option<Result<Arc<PublicNode>>>>,
     pub switched: Notify,
     pub folders: catalogue::MarkedEntries,
+    pub versions: catalogue::PublishedVersions,
     /// Records of `ipfs routing put`.
     imported: NameCache,
     /// The pins that follow a name, as of the last review.
@@ -80,6 +81,7 @@ impl PublicNetwork {
             public_node: Default::default(),
             switched: Default::default(),
             folders: Default::default(),
+            versions: Default::default(),
             imported: Default::default(),
             following: Default::default(),
         })

@@ -7,6 +7,7 @@ use pinfold_base::error::Result;
 use pinfold_base::types::PublicScope;
 use pinfold_ipfs::PinTask;
 use pinfold_public::PublicRoot;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{Lookup as _, RestoreLookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
 use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
 
@@ -63,10 +64,14 @@ pub(super) fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
     }
 }
 
-/// Whether a pin is in use, and keeps nothing that is private or only in Removed.
+/// Whether a pin is in use, and keeps nothing that is private or only in Removed. Mirrors have no say.
 fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
+    let mirroring = tree.mirroring()?;
     let has_private = tree.any_user(&pin.cid, |node_path| {
+        if mirroring.covers(&node_path) {
+            return Ok(false);
+        }
         let is_in_use = [ROOT, LINKED].contains(&node_path.area());
         is_used |= is_in_use;
         is_used_whole |= is_in_use && node_path.node.cid() == Some(pin.cid);
@@ -103,9 +108,12 @@ fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     })
 }
 
-/// Whether any file is in Removed or in a restricted folder, came from one, or is being restored.
+/// Whether any file is in Removed or in a restricted folder, came from one, is being restored, or may be mirrored.
 pub fn has_private_files(tree: &Tree) -> Result<bool> {
-    if tree.area(REMOVED)?.files() > 0 || !tree.restores()?.is_empty() {
+    if tree.area(REMOVED)?.files() > 0
+        || !tree.restores()?.is_empty()
+        || !tree.mirroring()?.mirrors.is_empty()
+    {
         return Ok(true);
     }
     for top in [ROOT, LINKED, DISCARDED].into_iter().flat_map(|area| tree.list(area)) {

@@ -16,7 +16,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use pinfold_state::private_garbage::last_private_garbage;
-use pinfold_state::{Pin, PinMode, PinReader, PinType};
+use pinfold_state::{Pin, PinReader, PinType};
 use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -102,7 +102,7 @@ impl WantedContent for ClusterContent {
             WantedRoot { cid: pin.cid, mode: pin.mode, place }
         });
         let folders = futures::stream::iter(service.network.public_folders())
-            .map(|(cid, _)| Ok(WantedRoot { cid, mode: PinMode::Recursive, place: WantedWhere::Cache }));
+            .map(|(cid, mode, _)| Ok(WantedRoot { cid, mode, place: WantedWhere::Cache }));
         let guard = CollectionGuard::new(&service.placement, VERIFY_TIMEOUT);
         Ok((folders.chain(service.placement.leftover_roots()?).chain(pins).boxed(), Box::new(guard)))
     }

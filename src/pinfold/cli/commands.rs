@@ -54,6 +54,21 @@ macro_rules! commands {
     };
 }
 
+const MIRROR_LIMIT: Flag =
+    Flag::value("limit", &[], "SIZE", "the most that it may store, Removed included, like 50GB");
+const MIRROR_MAX_AGE: Flag =
+    Flag::value("max-age", &[], "DURATION", "raise an alert after this long without news; 0s for never");
+const MIRROR_URL: Flag = Flag::value(
+    "url",
+    &[],
+    "URL",
+    "poll the source's page address; asks for a token, or reads it from standard input",
+);
+const MIRROR_FINGERPRINT: Flag =
+    Flag::value("fingerprint", &[], "SHA256", "with --url: what `pinfold open` prints at the source");
+const MIRROR_PUBLIC: Flag =
+    Flag::switch("public", &[], "follow the name on the public network, and mark the mirror public");
+const MIRROR_EVERY: Flag = Flag::value("every", &[], "DURATION", "the time between polls; 15m at first");
 const NO_STATUS: Flag = Flag::switch("no-status", &["ns"], "print the pin without asking for its status");
 const WAIT: Flag = Flag::switch("wait", &["w"], "wait until the pin has reached its state on all its peers");
 const WAIT_LIMIT: Flag = Flag::value("wait-limit", &["wl"], "N", "with --wait: N peers are enough").or("0");
@@ -962,6 +977,98 @@ commands! {
         take_over: bool = Flag::switch("take-over", &[], "let new backups replace those of other clusters that FOLDER has now"),
         verify: bool = Flag::switch("verify", &[], "check all backups in FOLDER, one list there, or standard input; the next one mends what is damaged"),
         [folder: Option<String>]
+    }
+
+    MirrorLs = command("ls", Programs::P, CommandSide::Client, "Lists the sources and mirrors") => {}
+
+    MirrorOffer = command("offer", Programs::P, CommandSide::Client, "Offers a folder to mirrors, and prints its name")
+        .args("<folder>", 1, 1)
+        .completed_by(Values::Path)
+        .details(
+            "This publishes nothing. The folder leaves on the disks that it is assigned to, over HTTPS to those \
+             who may read it, and on the public network if it is marked public.",
+        ) => {
+        resume: bool = Flag::switch("resume", &[], "make versions again after a restore or recovery"),
+        yes: bool = Flag::switch("yes", &["y"], "do not ask for confirmation"),
+        [folder: String]
+    }
+
+    MirrorWithdraw = command("withdraw", Programs::P, CommandSide::Client, "Ends an offer, or takes it off one disk")
+        .args("<folder>", 1, 1)
+        .completed_by(Values::Path)
+        .details(
+            "Mirrors keep what they have. Without --disk the key is deleted, so a new offer gets another name.",
+        ) => {
+        disk: Option<String> = Flag::value("disk", &[], "ID", "only from this disk, by the id that `mirror ls` shows"),
+        yes: bool = Flag::switch("yes", &["y"], "do not ask for confirmation"),
+        [folder: String]
+    }
+
+    MirrorAdd = command("add", Programs::P, CommandSide::Client, "Makes a read-only copy of a folder of another cluster")
+        .args("<folder>", 1, 1)
+        .completed_by(Values::Path)
+        .details(
+            "It needs --limit, and --name or --from-disk. The folder must be at the top level, and new or empty. \
+             An empty one keeps its readers, copies and time in Removed.",
+        ) => {
+        name: Option<String> = Flag::value("name", &[], "NAME", "the source's name, /ipns/…"),
+        from_disk: Option<String> = Flag::value("from-disk", &[], "FOLDER", "find the name on this disk, and ask whether it is right"),
+        limit: Option<String> = MIRROR_LIMIT,
+        max_age: Option<String> = MIRROR_MAX_AGE,
+        url: Option<String> = MIRROR_URL,
+        fingerprint: Option<String> = MIRROR_FINGERPRINT,
+        public: bool = MIRROR_PUBLIC,
+        every: Option<String> = MIRROR_EVERY,
+        [folder: String]
+    }
+
+    MirrorSet = command("set", Programs::P, CommandSide::Client, "Changes a mirror")
+        .args("<folder>", 1, 1)
+        .completed_by(Values::Path)
+        .details(
+            "What you leave out stays as it is. With a new name, the content stays until a version of that name \
+             has arrived.",
+        ) => {
+        name: Option<String> = Flag::value("name", &[], "NAME", "point it at another source"),
+        limit: Option<String> = MIRROR_LIMIT,
+        max_age: Option<String> = MIRROR_MAX_AGE,
+        url: Option<String> = MIRROR_URL,
+        fingerprint: Option<String> = MIRROR_FINGERPRINT,
+        public: bool = MIRROR_PUBLIC,
+        every: Option<String> = MIRROR_EVERY,
+        offline: bool = Flag::switch("offline", &[], "update it only from disks"),
+        [folder: String]
+    }
+
+    MirrorSync = command("sync", Programs::P, CommandSide::Client, "Updates the mirrors from a disk, and writes the sources to it")
+        .args("<disk>", 1, 1)
+        .completed_by(Values::Folder)
+        .details(
+            "Run it at each site where the disk is mounted. The disk is not encrypted. It exits with 1 if \
+             anything has failed; needing more trips is no failure.",
+        ) => {
+        assign: Vec<String> = Flag::value("assign", &[], "PATH", "let this disk carry an offered folder from now on").many(),
+        max_size: Option<String> = Flag::value("max-size", &[], "SIZE", "use no more of the disk than this"),
+        [disk: String]
+    }
+
+    MirrorUpdate = command("update", Programs::P, CommandSide::Client, "Updates a mirror over its network now")
+        .args("<folder>", 1, 1)
+        .completed_by(Values::Path)
+        .details(
+            "It exits with 1 unless the mirror then has the version that its source has sent.",
+        ) => {
+        [folder: String]
+    }
+
+    MirrorDetach = command("detach", Programs::P, CommandSide::Client, "Turns a mirror into an ordinary folder")
+        .args("<folder>", 1, 1)
+        .completed_by(Values::Path)
+        .details(
+            "The folder keeps its content, and gets no further versions.",
+        ) => {
+        yes: bool = Flag::switch("yes", &["y"], "do not ask for confirmation"),
+        [folder: String]
     }
 
     BackupSchedule = command("backup-schedule", Programs::P, CommandSide::Client, "Shows or sets the daily backup that a board makes")

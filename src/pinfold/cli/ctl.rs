@@ -7,8 +7,8 @@ use super::commands::{self, Parsed};
 use super::pinning::{parse_cid, pin_path, PinWords};
 use super::wait::{self, WaitOptions};
 use super::{
-    add, at_risk, backup, backup_schedule, dot, get, import, leftovers, moves, overview, scrub, share, text,
-    versions, zones,
+    add, at_risk, backup, backup_schedule, dot, get, import, leftovers, mirror, moves, overview, scrub,
+    share, text, versions, zones,
 };
 use hyper::Method;
 use pinfold_base::advice::{elsewhere, here};
@@ -72,6 +72,14 @@ impl Ctl<'_> {
             Parsed::Rebalance(args) => moves::rebalance(self, &args),
             Parsed::Scrub(args) => scrub::run(self, &args),
             Parsed::BackupSchedule(args) => backup_schedule::run(self, &args),
+            Parsed::MirrorLs(_) => mirror::list(self),
+            Parsed::MirrorOffer(args) => mirror::offer(self, &args),
+            Parsed::MirrorWithdraw(args) => mirror::withdraw(self, &args),
+            Parsed::MirrorAdd(args) => mirror::add(self, args),
+            Parsed::MirrorSet(args) => mirror::set(self, &args),
+            Parsed::MirrorSync(args) => mirror::sync(self, &args),
+            Parsed::MirrorUpdate(args) => mirror::update(self, &args),
+            Parsed::MirrorDetach(args) => mirror::detach(self, &args),
             Parsed::Leftovers(args) => leftovers::run(self, &args),
             Parsed::Add(args) => add::run(self, &args),
             Parsed::Get(args) => get::get(self, &args),

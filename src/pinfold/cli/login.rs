@@ -9,18 +9,17 @@ use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::login::LOGIN_TOKEN_PREFIX;
 use pinfold_base::input::percent;
 use pinfold_base::log::plain;
-use pinfold_base::lookup;
 use pinfold_base::password::MAX_PASSWORD;
-use pinfold_base::tls::{self, ServerTrust};
-use pinfold_base::{random, runtime};
+use pinfold_base::tls::ServerTrust;
+use pinfold_base::{lookup, random};
+use pinfold_client::certificate::OfferedCertificate;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::output::Encoding;
 use pinfold_client::saved_login::SavedLogin;
-use pinfold_client::{basic, hosts, own_folder, Client, CONNECT_TIMEOUT};
+use pinfold_client::{basic, hosts, own_folder, Client};
 use serde_json::json;
 use std::io::{stderr, Write as _};
 
-const MAX_CERTIFICATE: u64 = 64 << 10;
 /// Characters of this machine's name that go into the token's.
 const MAX_HOSTNAME: usize = 24;
 /// How long the cluster may take to revoke a token.
@@ -113,50 +112,27 @@ fn endpoint(url: &str, globals: &Globals) -> Outcome<Endpoint> {
     }
 }
 
-/// Decides what to trust. The cluster's authority is preferred, because it outlasts the boards' certificates.
 fn accept_certificate(
     endpoint: &Endpoint,
     expected: Option<&str>,
     globals: &Globals,
 ) -> Outcome<ServerTrust> {
-    let certificate = |trust: &ServerTrust| {
-        let asking = async {
-            endpoint.certificate(trust).await.context(format!("connecting to {}", endpoint.label()))
-        };
-        runtime::block_on(runtime::timeout(CONNECT_TIMEOUT, "connecting", asking))
-    };
-    if expected.is_none() && certificate(&ServerTrust::System).is_ok() {
-        return Ok(ServerTrust::System);
+    let offered = OfferedCertificate::of(endpoint, expected.is_none(), &globals.client_options())?;
+    if offered.trust == ServerTrust::System {
+        return Ok(offered.trust);
     }
-    let authority = match Client::at(endpoint.clone(), ServerTrust::Any, None, &globals.client_options())
-        .open(&Method::GET, "/pinfold-ca.crt")
-    {
-        Err(Failure::Api(_)) => None,
-        answer => tls::from_pem(&answer?.read_whole(MAX_CERTIFICATE)?),
-    };
-    let issued = authority.and_then(|authority| {
-        Some((certificate(&ServerTrust::Authority(authority.clone())).ok()?, authority))
-    });
-    let (fingerprints, trust) = match issued {
-        Some((own, authority)) => {
-            (vec![tls::fingerprint(&own), tls::fingerprint(&authority)], ServerTrust::Authority(authority))
-        }
-        None => certificate(&ServerTrust::Any)
-            .map(|own| (vec![tls::fingerprint(&own)], ServerTrust::Certificate(own)))?,
-    };
-    for (owner, fingerprint) in ["The certificate", "Its authority"].iter().zip(&fingerprints) {
+    for (owner, fingerprint) in ["The certificate", "Its authority"].iter().zip(&offered.fingerprints) {
         writeln!(stderr(), "{owner} has the SHA-256 fingerprint\n    {fingerprint}")?;
     }
-    let digits = |text: &str| text.replace([':', ' '], "").to_ascii_uppercase();
     let is_accepted = match expected {
-        Some(expected) => fingerprints.iter().any(|own| digits(own) == digits(expected)),
+        Some(expected) => offered.has_fingerprint(expected),
         None => {
             questions::is_attended()
                 && questions::yes("Does `pinfold open` print the same on the board? [y/n]")?
         }
     };
     let why = "the certificate was not accepted, so no password was sent; give --fingerprint the one that `pinfold open` prints on the board";
-    is_accepted.then_some(trust).ok_or_else(|| Failure::argument("logging in", why))
+    is_accepted.then_some(offered.trust).ok_or_else(|| Failure::argument("logging in", why))
 }
 
 fn token_name() -> Result<String> {

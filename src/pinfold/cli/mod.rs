@@ -55,6 +55,7 @@ mod login;
 mod ls;
 mod merge;
 mod migrate;
+mod mirror;
 mod moves;
 mod named;
 mod open;

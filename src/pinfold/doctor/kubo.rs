@@ -1,8 +1,7 @@
 //! What only Kubo keeps, and so would go with its repository.
 
 use super::Finding;
-use pinfold_backup::kubo::unfinished_pins;
-use pinfold_backup::kubo::KuboContents;
+use pinfold_backup::kubo::{unfinished_pins, KuboContents};
 use pinfold_base::advice::command;
 use pinfold_base::error::Error;
 use pinfold_base::runtime::block_on;

@@ -1,6 +1,7 @@
 //! Applies operations to entries. Everything goes through `attach` and `detach`, which maintain the indexes
 //! and the totals of the ancestor folders.
 
+use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::succession::Arrival;
 use super::{
     fits_at, is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent,
@@ -45,6 +46,9 @@ pub(super) struct TreeEditor<'d> {
     pub(super) replaced: BTreeMap<EntryId, EntryId>,
     /// What this command has moved.
     moved: BTreeSet<EntryId>,
+    pub(super) mirroring: Mirroring,
+    /// By line, the sources whose folders this command has replaced.
+    pub(super) offered_lines: BTreeMap<EntryId, EntryId>,
 }
 
 pub(super) fn refuse<T>(error: Error) -> ApplyResult<T> {
@@ -59,6 +63,8 @@ impl<'d> TreeEditor<'d> {
     pub(super) fn new(txn: &'d mut Transaction, at: Option<i64>) -> Result<Self> {
         Ok(TreeEditor {
             has_claims: txn.has_claims()?,
+            mirroring: txn.mirroring()?,
+            offered_lines: BTreeMap::new(),
             txn,
             at,
             events: Vec::new(),
@@ -76,7 +82,9 @@ impl<'d> TreeEditor<'d> {
     }
 
     pub(super) fn apply(&mut self, op: Op) -> ApplyResult<()> {
+        self.guard_mirrors(&op)?;
         match op {
+            Op::Mirror(step) => self.mirror(step),
             Op::Put { folder, key, entry, rebuilds } => self.put(Node { folder, key, entry }, rebuilds),
             Op::Move { what, folder, key, name, line } => {
                 let path = self.expect_unchanged(what)?;
@@ -182,6 +190,8 @@ impl<'d> TreeEditor<'d> {
             _ => return refuse(changed()),
         };
         origin.at = at;
+        let source = self.mirroring.offers.get(&path.node.id).filter(|_| replaced);
+        self.offered_lines.extend(source.map(|source| (path.node.line, *source)));
         if self.unmark(&path.node)? && replaced {
             self.marked_lines.insert(path.node.line);
         }
@@ -420,6 +430,7 @@ impl<'d> TreeEditor<'d> {
             self.check_copies(&path)?;
             self.relink(&path, arrival)?;
             self.inherit_mark(&path.node)?;
+            self.inherit_offer(&path.node)?;
         }
         self.count(&mut path, true, rebuilds)?;
         self.charge(path.node.terms.retention, true)
@@ -488,7 +499,7 @@ impl<'d> TreeEditor<'d> {
         rows.try_for_each(|(key, value)| self.txn.put(Table::Meta, key, is_there.then_some(value)))
     }
 
-    fn emit_event(&mut self, change: &'static str, path: &NodePath) {
+    pub(super) fn emit_event(&mut self, change: &'static str, path: &NodePath) {
         if path.area() == ROOT {
             let is_transient =
                 change == "removed" && path.above.iter().any(|folder| self.moved.contains(&folder.id));

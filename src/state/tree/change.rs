@@ -4,6 +4,7 @@
 //! These types are serialized as is, so new variants must go at the end.
 
 use super::apply::TreeEditor;
+use super::mirrors::MirrorStep;
 use super::model::TreeModel;
 use super::{
     rows, AddedClaim, Bundle, Claim, ClaimEnd, DormantSettings, Entry, EntryId, EntryKind, FolderForm,
@@ -172,6 +173,8 @@ pub enum Op {
     Restore(RestoreStep),
     /// Notes that [private blocks](crate::private_garbage) may reach the boards without ever getting a claim.
     ExpectPrivate,
+    /// Needs [`version::MIRRORS`].
+    Mirror(MirrorStep),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -248,6 +251,7 @@ impl Op {
             }
             Op::Claim(_, claim) => claim.check(),
             Op::Restore(step) => step.check(),
+            Op::Mirror(step) => step.check(),
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
             Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
@@ -304,6 +308,7 @@ impl Op {
             | Op::Set(_, EntrySetting::Remnant(_) | EntrySetting::Dormant(_) | EntrySetting::Emptied(_))
             | Op::Note { note: LeaderNote::Check | LeaderNote::Paths, .. } => version::CLAIM_CHECKS,
             Op::Actor(_) => version::SUCCESSION,
+            Op::Mirror(_) => version::MIRRORS,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES
             }

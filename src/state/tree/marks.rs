@@ -8,8 +8,9 @@ use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;
 
 impl TreeEditor<'_> {
-    /// Ends the marks on an entry and below it. Returns whether it had one itself.
+    /// Ends the marks and offers on an entry and below it. Returns whether it had a mark itself.
     pub(super) fn unmark(&mut self, node: &Node) -> Result<bool> {
+        self.end_offers(node)?;
         let mut publicity = PublicSettings::load(self.txn)?;
         if publicity.entries.is_empty() || !self.txn.has_roles()? {
             return Ok(false);

@@ -20,6 +20,7 @@
 //! | `preview` | how previews count towards a quota |
 //! | `restore` | the claims of restores |
 //! | `marks` | what removals and moves do to public marks |
+//! | `mirrors` | sources and mirrors |
 //! | `link` | the terms of share links |
 //! | `succession` | whether an entry continues another |
 //! | `lineage` | which versions belong to which of the copies that share a line |
@@ -55,6 +56,7 @@ mod lineage;
 mod link;
 mod load;
 mod marks;
+pub mod mirrors;
 mod model;
 mod moves;
 mod preview;
@@ -109,7 +111,8 @@ pub const ROOT: EntryId = 1;
 pub const REMOVED: EntryId = 2;
 /// Share links and their content.
 pub const LINKED: EntryId = 3;
-/// Folders that take several log entries to build, until they are complete.
+/// Folders that take several log entries to build, until they are complete, and the working data of
+/// [`mirrors`].
 pub const STAGED: EntryId = 4;
 /// Entries waiting for the leader to delete them.
 pub const DISCARDED: EntryId = 5;

@@ -243,8 +243,13 @@ impl Tree {
         Ok(Entry { keeper, ..entry })
     }
 
-    /// Whether only the tree needs this pin, and it is not the current pin of any entry.
+    /// Whether only the tree needs this pin, and it is not the current pin of any exported entry.
     fn is_spare(&self, pin: &Pin) -> Result<bool> {
+        if pin.name == super::mirrors::WORKING_DATA
+            && !self.any_user(&pin.cid, |path| Ok(path.is_promised()))?
+        {
+            return Ok(!pin.has_open_claim());
+        }
         for keeper in self.keepers(&pin.cid)? {
             if self.bundle(&keeper)?.pin.0 == pin.cid && !self.naming(&keeper, None, 1)?.is_empty() {
                 return Ok(false);

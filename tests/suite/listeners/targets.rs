@@ -98,6 +98,8 @@ impl<'p> Targets<'p> {
         let form =
             "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\nbytes\r\n--b--\r\n";
         let is_form = [("Content-Type", "multipart/form-data; boundary=b")];
+        let offer = || board.json("PUT", "/sources/Shared")["name"].take();
+        let mirror = || json!({ "name": offer(), "limit": 1_000 });
         let path = match (method, route) {
             (_, "/ipfs/PUBLIC") => {
                 board.does(&["public", "--marked"]);
@@ -106,6 +108,16 @@ impl<'p> Targets<'p> {
                     Login::remote().status(board.public_gateway(), &format!("GET {path}"))
                 });
                 path
+            }
+            (_, "/deltas") => with(plain, &[], &json!({ "name": offer(), "receipts": [] })),
+            (_, "/sources/PATH/..") => {
+                offer();
+                with("/sources/Shared".into(), &[], &json!({}))
+            }
+            ("PUT", "/mirrors/PATH/..") => with(format!("/mirrors/{name}"), &[], &mirror()),
+            (_, "/mirrors/PATH/.." | "/mirror-receipts/PATH/.." | "/mirror-imports/PATH/..") => {
+                Login::default().ask(board, "PUT /mirrors/Mirror", &mirror().to_string());
+                with(route.replace("PATH/..", "Mirror"), &[], &json!({}))
             }
             (_, "/peers/ID/public/connect") => route.replace("ID", &board.id()),
 

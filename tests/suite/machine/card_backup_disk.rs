@@ -154,3 +154,24 @@ fn an_admin_chooses_and_releases_the_backup_disk_on_the_page() {
         shows(browser, "You can unplug the backup disk", "card-backup-released");
     });
 }
+
+#[test]
+#[ignore = "slow: sets up a card, and formats disks"]
+fn a_mirror_disk_is_mounted_beside_the_backup_disk_and_never_gets_backups() {
+    let Some(card) = Card::set_up() else { return };
+    let (backups, stick) =
+        (written_by_hand(&card), UsbDisk::with("mkdir pinfold-mirrors; chown -R 1234:1234 ."));
+    let (backup_id, stick_id) = (card.plug(&backups), card.plug(&stick));
+    assert_eq!(card.act("mirror_disk", &json!({ "id": backup_id }))["job"]["state"], "failed");
+    card.act("backup_disk", &json!({ "id": backup_id, "erase": false }));
+    let machine = card.act("mirror_disk", &json!({ "id": stick_id }));
+    assert_eq!(
+        [&machine["backup_disk"]["state"], &machine["mirror_disk"]["state"]],
+        ["mounted"; 2],
+        "{machine}"
+    );
+    card.sh(&format!("pinfold mkdir Log; pinfold mirror offer Log; {AS_PEER} pinfold mirror sync --assign Log /media/mirror")).expect("the peer's user writes");
+    assert_eq!(card.act("release_mirror_disk", &json!({}))["mirror_disk"]["state"], "released");
+    card.act("release", &json!({}));
+    assert_eq!(card.act("backup_disk", &json!({ "id": stick_id, "erase": false }))["job"]["state"], "failed");
+}

@@ -8,6 +8,7 @@ use crate::{joined, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::types::{AccessLevel, RewindStep, SkippedPath};
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
     Entry, EntryId, EntrySetting, Lookup as _, Node, NodePath, Op, OwnSettings, DERIVED_IDS, ROOT,
 };
@@ -254,7 +255,9 @@ impl RewindPlanner<'_> {
         for found in files.tree.list(folder.id) {
             let node = found?.1;
             let is_blocking = wanted.contains_key(&node.key);
-            if files.principal.right(node.access()) < AccessLevel::Write {
+            if files.principal.right(node.access()) < AccessLevel::Write
+                || folder.id == ROOT && files.tree.mirror(node.id)?.is_some()
+            {
                 blockers.extend(is_blocking.then_some((node.key, None)));
                 continue;
             }

@@ -375,7 +375,9 @@ impl<'f> Timeline<'f> {
             let own = former.settings.as_ref().map_or(node_path.node.own_access(), |own| own.access.as_ref());
             let access = if is_top { own.cloned() } else { folder.access.clone() };
             // Skip silently, so that nothing is revealed about a folder that the caller may not change.
-            if self.files.principal.right(access.as_ref()) < AccessLevel::Write {
+            if self.files.principal.right(access.as_ref()) < AccessLevel::Write
+                || self.files.is_mirrored(node_path)?
+            {
                 continue;
             }
             let mut place = PastPlace {

@@ -5,7 +5,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
         "FILES",
         &[
             "add", "ls", "get", "cat", "share", "mkdir", "mv", "cp", "rm", "removed", "versions", "rewind",
-            "copies", "quota", "keep",
+            "copies", "quota", "keep", "mirror",
         ],
     ),
     (
@@ -83,6 +83,14 @@ const EXAMPLES: &[&str] = &[
     "get --resume Photos",
     "cat notes.txt",
     "share --for 30d Photos/holiday",
+    "mirror offer Charts",
+    "mirror sync --assign Charts /media/stick",
+    "mirror add --from-disk /media/stick --limit 50GB Charts",
+    "mirror ls",
+    "mirror set --max-age 30d Charts",
+    "mirror update Charts",
+    "mirror detach Charts",
+    "mirror withdraw Charts",
     "mkdir -p Photos/2027/spring",
     "mv beach.jpg Photos",
     "cp Photos/beach.jpg Favourites",

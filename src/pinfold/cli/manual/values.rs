@@ -61,6 +61,8 @@ const OF_FLAGS: &[(&str, &str, Values)] = &[
     ("into", "PATH", Values::Path),
     ("kubo-repo", "FOLDER", Values::Folder),
     ("folder", "PATH", Values::Path),
+    ("assign", "PATH", Values::Path),
+    ("from-disk", "FOLDER", Values::Folder),
     ("only", "PATH", Values::Path),
     ("role", "ROLE", Values::Words(&["admin", "member", "guest", "read-only"])),
     ("others", "RIGHT", Values::Words(&["none", "read", "write"])),

@@ -1,0 +1,215 @@
+//! Creating, changing and detaching a mirror.
+
+use super::storage::{command, ATTEMPTS};
+use super::{https, MirrorService, MirrorStatus};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime;
+use pinfold_base::runtime::boxed;
+use pinfold_peer::accounts::fingerprint;
+use pinfold_peer::principal::Principal;
+use pinfold_public::ipns;
+use pinfold_public::names::canonical;
+use pinfold_state::tree::mirrors::{Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStep};
+use pinfold_state::tree::{EntryId, FolderForm, Lookup as _, NodePath, Op, RestoreLookup, DERIVED_IDS};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+const DEFAULT_INTERVAL: u64 = 15 * 60;
+const INTERVALS: std::ops::RangeInclusive<u64> = 1..=365 * 86_400;
+
+/// What is left out stays as it is. Times are in seconds.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct MirrorChange {
+    pub name: Option<String>,
+    pub limit: Option<u64>,
+    /// 0 turns the alert off.
+    pub max_age: Option<u64>,
+    pub interval: Option<u64>,
+    pub url: Option<String>,
+    pub token: String,
+    pub fingerprint: Option<String>,
+    pub public: bool,
+    pub offline: bool,
+}
+
+impl MirrorChange {
+    /// Returns the secret that the new settings refer to.
+    async fn apply(&self, settings: &mut MirrorSettings) -> Result<Option<String>> {
+        if [self.url.is_some(), self.public, self.offline].into_iter().filter(|chosen| *chosen).count() > 1 {
+            return Err(Error::invalid(
+                "a mirror uses an address, the public network or no network: choose one",
+            ));
+        }
+        if let Some(name) = self.name.as_deref().map(str::trim) {
+            settings.name = canonical(
+                name.trim_start_matches("/ipns/").trim_start_matches("ipns://").trim_end_matches('/'),
+            )?;
+        }
+        settings.limit_bytes = self.limit.unwrap_or(settings.limit_bytes);
+        settings.max_age = self.max_age.or(settings.max_age).filter(|age| *age > 0);
+        settings.interval = self.interval.unwrap_or(settings.interval);
+        if settings.name.is_empty() || settings.limit_bytes == 0 {
+            return Err(Error::invalid(
+                "a mirror needs its source's name and a limit on its size: give both",
+            ));
+        }
+        if !INTERVALS.contains(&settings.interval) {
+            return Err(Error::invalid("the time between polls must be between a second and a year"));
+        }
+        let mut secret = None;
+        if let Some(url) = self.url.clone() {
+            let (token, expected) = (self.token.trim().to_owned(), self.fingerprint.clone());
+            let login = runtime::unblock(move || https::login(&url, token, expected.as_deref())).await?;
+            settings.network = MirrorNetwork::Https {
+                login: fingerprint(secret.insert(json!(login).to_string())),
+                url: login.url,
+            };
+        } else if self.public || self.offline {
+            settings.network = if self.public { MirrorNetwork::Public } else { MirrorNetwork::Offline };
+        }
+        if ipns::parse(&settings.name).is_none() && settings.network != MirrorNetwork::Public && !self.offline
+        {
+            return Err(Error::invalid("a domain can be mirrored only over the public network: choose that, or use the source's /ipns/k51… name"));
+        }
+        Ok(secret)
+    }
+}
+
+/// What [`RestoreLookup::was_shared_again`] calls a mirror that was detached. The folder's own id stands for its mark.
+pub(super) fn detachment_id(folder: EntryId) -> u64 {
+    !folder
+}
+
+impl MirrorService {
+    /// Makes a mirror of a new or an empty folder. An existing one keeps its readers, copies and retention.
+    #[boxed]
+    pub async fn add_mirror(
+        &self,
+        by: &Principal,
+        path: &TreePath,
+        change: &MirrorChange,
+    ) -> Result<MirrorStatus> {
+        by.check_admin("manage sources and mirrors")?;
+        self.prepare().await?;
+        if path.0.len() != 1 {
+            return Err(Error::invalid("a mirror must be a top-level folder: choose a name without a slash"));
+        }
+        let mut settings = MirrorSettings { interval: DEFAULT_INTERVAL, ..MirrorSettings::default() };
+        let secret = change.apply(&mut settings).await?;
+        change.public.then(|| self.network.public_delegate()).transpose()?;
+        self.files.view(by.clone()).make_folders(path, FolderForm::default()).await?;
+        let (folder, tree) = (self.managed_folder(by, path).await?, self.local.tree());
+        let id = folder.node.id;
+        if id >= DERIVED_IDS
+            || !tree.is_empty(id)?
+            || tree.mirror(id)?.is_some()
+            || folder.node.keeper.is_some()
+        {
+            return Err(Error::conflict(format!(
+                "{:?} is in use: choose a new folder for the mirror",
+                folder.path()
+            )));
+        }
+        let mirror = Mirror {
+            settings,
+            since: tree.0.applied().index,
+            confirmed: Timestamp::now().secs,
+            last_created: Timestamp::now().unix_nanos(),
+            ..Mirror::default()
+        };
+        self.save_mirror(id, mirror, secret).await?;
+        self.conclude(by, "made a mirror in", &folder, change).await
+    }
+
+    #[boxed]
+    pub async fn change_mirror(
+        &self,
+        by: &Principal,
+        path: &TreePath,
+        change: &MirrorChange,
+    ) -> Result<MirrorStatus> {
+        let (folder, mut attempts) = (self.managed_folder(by, path).await?, 1..ATTEMPTS);
+        let mut settings = self.record_of(folder.node.id)?.settings;
+        let secret = change.apply(&mut settings).await?;
+        change.public.then(|| self.network.public_delegate()).transpose()?;
+        loop {
+            let mut mirror = self.finish_plan(folder.node.id).await?;
+            // The index goes too, since a receipt would show it to the new source.
+            if mirror.settings.name != settings.name {
+                (
+                    mirror.resolution,
+                    mirror.record,
+                    mirror.shown,
+                    mirror.stage,
+                    mirror.index,
+                    mirror.skipped,
+                ) = Default::default();
+            }
+            match self
+                .save_mirror(
+                    folder.node.id,
+                    Mirror { settings: settings.clone(), problem: None, ..mirror },
+                    secret.clone(),
+                )
+                .await
+            {
+                Err(error) if error.kind() == Kind::Conflict && attempts.next().is_some() => {
+                    self.local.catch_up().await?
+                }
+                saved => break saved?,
+            }
+        }
+        self.conclude(by, "changed the mirror in", &folder, change).await
+    }
+
+    #[boxed]
+    pub(super) async fn save_mirror(
+        &self,
+        id: EntryId,
+        mirror: Mirror,
+        secret: Option<String>,
+    ) -> Result<()> {
+        self.secrets
+            .commit_secrets(
+                Vec::from_iter(secret),
+                command(vec![Op::Mirror(MirrorStep::PutMirror(id, Box::new(mirror)))]),
+            )
+            .await
+    }
+
+    #[boxed]
+    async fn conclude(
+        &self,
+        by: &Principal,
+        action: &str,
+        folder: &NodePath,
+        change: &MirrorChange,
+    ) -> Result<MirrorStatus> {
+        self.audit(by, action, folder).await;
+        if change.public {
+            self.files.view(by.clone()).mark(folder, true).await?;
+        }
+        self.mirror_status(folder.node.id)
+    }
+
+    /// Turns a mirror into an ordinary folder with the version that it shows.
+    #[boxed]
+    pub async fn detach(&self, by: &Principal, path: &TreePath) -> Result<()> {
+        let folder = self.managed_folder(by, path).await?;
+        let id = folder.node.id;
+        self.finish_plan(id).await?;
+        self.commit(
+            [
+                vec![Op::Mirror(MirrorStep::Detach(id)), Op::ExpectPrivate],
+                self.local.tree().noting_shared([detachment_id(id)])?,
+            ]
+            .concat(),
+        )
+        .await?;
+        self.audit(by, "detached the mirror in", &folder).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! What admins see of sources and mirrors. All of it comes from the state.
+
+use super::storage::if_found;
+use super::MirrorService;
+use crate::{Problem, ProblemKind};
+use pinfold_base::advice::own;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::humanize;
+use pinfold_base::text::counted;
+use pinfold_base::types::FolderAccess;
+use pinfold_peer::local::LocalPeer;
+use pinfold_peer::principal::Principal;
+use pinfold_public::ipns;
+use pinfold_state::tree::mirrors::{
+    Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStage, SkippedEntries, Source,
+};
+use pinfold_state::tree::{EntryId, Lookup as _, NodePath};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct MirrorList {
+    pub sources: Vec<SourceStatus>,
+    pub mirrors: Vec<MirrorStatus>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct SourceStatus {
+    pub path: String,
+    pub access: Option<FolderAccess>,
+    /// `k51…`
+    pub name: String,
+    /// False once the folder has been removed or restricted.
+    pub offered: bool,
+    pub paused: bool,
+    pub public: bool,
+    pub version: Option<u64>,
+    pub disks: BTreeSet<String>,
+}
+
+/// Times are in seconds.
+#[derive(Serialize, Deserialize)]
+pub struct MirrorStatus {
+    pub path: String,
+    pub access: Option<FolderAccess>,
+    pub name: String,
+    /// `waiting`, `receiving`, `updating` or `current`.
+    pub state: String,
+    /// The number of the version in the folder, and of the newest accepted one.
+    pub version: Option<u64>,
+    pub newest: Option<u64>,
+    pub trusts_dns: bool,
+    /// Since the folder was last known to be up to date.
+    pub age: u64,
+    pub max_age: Option<u64>,
+    pub size: u64,
+    pub limit: u64,
+    pub received_bytes: u64,
+    pub needed_bytes: u64,
+    pub url: Option<String>,
+    pub public: bool,
+    pub interval: u64,
+    pub skipped: SkippedEntries,
+    pub problem: Option<String>,
+}
+
+fn age(mirror: &Mirror) -> u64 {
+    Timestamp::now().secs.saturating_sub(mirror.confirmed).try_into().unwrap_or(0)
+}
+
+/// What needs attention. It names no restricted folder, since it also goes into alerts.
+pub(crate) fn problems(local: &LocalPeer) -> Result<Vec<Problem>> {
+    let (tree, mut stale, mut others) = (local.tree(), Vec::new(), Vec::new());
+    let label = |id| {
+        Ok::<_, Error>(
+            tree.path_to(id)?
+                .filter(|path| path.access().is_none())
+                .map_or_else(|| "a restricted folder".to_owned(), |path| format!("{:?}", path.path())),
+        )
+    };
+    for (id, mirror) in tree.mirrors()? {
+        if let Some(limit) = mirror.settings.max_age.filter(|limit| age(&mirror) > *limit) {
+            stale.push(format!(
+                "the mirror in {} has not been brought up to date for over {}",
+                label(id)?,
+                humanize::span(limit)
+            ));
+        }
+        if mirror.skipped.count > 0 {
+            others.push(format!(
+                "the mirror in {} lacks {} of its version",
+                label(id)?,
+                counted(mirror.skipped.count, "item")
+            ));
+        }
+    }
+    for (folder, id) in tree.mirroring()?.offers {
+        if tree
+            .source(id)?
+            .is_some_and(|source| source.cluster != Some(local.consensus().status().cluster_id))
+        {
+            others.push(format!("the source in {} may be older than its mirrors, and makes no version until an admin resumes it", label(folder)?));
+        }
+    }
+    let all = [(ProblemKind::Stale, stale), (ProblemKind::Mirror, others)]
+        .into_iter()
+        .filter(|(_, texts)| !texts.is_empty());
+    Ok(all
+        .map(|(concern, texts)| Problem {
+            concern,
+            peer: String::new(),
+            what: texts.join("; "),
+            command: own("mirror ls"),
+        })
+        .collect())
+}
+
+impl MirrorService {
+    pub fn list(&self, by: &Principal) -> Result<MirrorList> {
+        by.check_admin("see sources and mirrors")?;
+        let (tree, mut list) = (self.local.tree(), MirrorList::default());
+        let mirroring = tree.mirroring()?;
+        for (id, source) in tree.sources()? {
+            if let Some(folder) =
+                if_found(self.folder(source.folder))?.filter(|folder| by.sees(folder.access()))
+            {
+                list.sources.push(self.source_status(
+                    source,
+                    &folder,
+                    mirroring.offers.get(&folder.node.id) == Some(&id),
+                )?);
+            }
+        }
+        for id in mirroring.mirrors {
+            list.mirrors
+                .extend(if_found(self.mirror_status(id))?.filter(|mirror| by.sees(mirror.access.as_ref())));
+        }
+        Ok(list)
+    }
+
+    pub(super) fn source_status(
+        &self,
+        source: Source,
+        folder: &NodePath,
+        offered: bool,
+    ) -> Result<SourceStatus> {
+        Ok(SourceStatus {
+            path: folder.path(),
+            access: folder.access().cloned(),
+            offered,
+            paused: self.is_paused(&source),
+            public: self.network.is_marked(source.folder)?,
+            name: source.name,
+            version: source.version.map(|version| version.sequence),
+            disks: if offered { source.disks } else { BTreeSet::new() },
+        })
+    }
+
+    pub(super) fn mirror_status(&self, id: EntryId) -> Result<MirrorStatus> {
+        let (mirror, folder) = (self.record_of(id)?, self.folder(id)?);
+        let MirrorSettings { name, limit_bytes, max_age, interval, network } = mirror.settings.clone();
+        let (state, needed_bytes) = match mirror.stage {
+            MirrorStage::Waiting => ("waiting", 0),
+            MirrorStage::Receiving(_) => ("receiving", mirror.needed_bytes),
+            MirrorStage::Applying(_) => ("updating", 0),
+            MirrorStage::Current => ("current", 0),
+        };
+        Ok(MirrorStatus {
+            path: folder.path(),
+            access: folder.access().cloned(),
+            trusts_dns: ipns::parse(&name).is_none()
+                || mirror.resolution.iter().any(|step| step.sequence.is_none()),
+            name,
+            state: state.to_owned(),
+            version: mirror.shown,
+            newest: mirror.sequence(),
+            age: age(&mirror),
+            max_age,
+            size: folder.node.size,
+            limit: limit_bytes,
+            received_bytes: self.unplaced_bytes(&mirror)?.min(needed_bytes),
+            needed_bytes,
+            public: network == MirrorNetwork::Public,
+            url: if let MirrorNetwork::Https { url, .. } = network { Some(url) } else { None },
+            interval,
+            skipped: mirror.skipped,
+            problem: mirror.problem,
+        })
+    }
+}

@@ -1,0 +1,220 @@
+//! Mirrors that are updated from a disk.
+
+use crate::support::cluster::Cluster;
+use crate::support::damage::overwrite;
+use crate::support::files::becomes;
+use crate::support::kubo::KuboDaemon;
+use crate::support::mirrors::Sites;
+use crate::support::recovery::noise;
+use serde_json::{json, Value};
+
+#[test]
+fn a_mirror_follows_its_source_and_a_trip_carries_only_what_is_new() {
+    let sites = Sites::new(&[("log", "one"), ("north/bay", "a bay"), ("gone", "soon"), ("kind", "a file")]);
+    let (harbour, boat) = sites.boards();
+    harbour.dav("PUT Charts/north/film", &[("X-OC-Mtime", "1000000000")], noise(1, 600_000));
+    assert_eq!(sites.trip(), "updated");
+    sites.assert_equal();
+    assert_eq!(boat.tree_of("Charts")["/north/film"].0, 1_000_000_000);
+    let id = || boat.json("GET", "/files/Charts/north/bay?format=stat")["id"].take();
+    let (first, unchanged) = (sites.copy_stick("first"), id());
+    harbour.put("Charts/log", "two");
+    for command in [
+        &["mv", "Charts/north/film", "Charts/film"][..],
+        &["rm", "Charts/gone", "Charts/kind"],
+        &["mkdir", "Charts/kind"],
+    ] {
+        harbour.does(command);
+    }
+    assert_eq!([sites.trip(), boat.sync(&sites.stick), boat.sync(&first)], ["updated", "current", "older"]);
+    assert!(sites.carried() < 3_000 && unchanged.is_string() && id() == unchanged);
+    boat.does(&["ipfs", "gc"]);
+    sites.assert_equal();
+    assert_eq!((sites.trip(), boat.mirror()["version"].take()), ("current".to_owned(), json!(3)));
+    assert!(boat.does(&["removed"]).contains("Charts/gone"));
+    assert_eq!(boat.does(&["ls", "--cid", "Charts"]), harbour.does(&["ls", "--cid", "Charts"]));
+}
+
+#[test]
+fn only_its_source_changes_a_mirror_until_it_is_detached() {
+    let sites = Sites::new(&[("log", "one"), ("gone", "soon")]);
+    let (harbour, boat) = sites.boards();
+    let before = pinfold_base::clock::Timestamp::now().to_string();
+    sites.trip();
+    harbour.does(&["rm", "Charts/gone"]);
+    sites.trip();
+    boat.put("own", "ours");
+    for command in [
+        &["rm", "Charts/log"][..],
+        &["rm", "Charts"],
+        &["mv", "Charts", "Maps"],
+        &["mv", "Charts/log", "log"],
+        &["cp", "own", "Charts/own"],
+        &["mkdir", "Charts/new"],
+        &["quota", "Charts", "1MB"],
+    ] {
+        boat.refuses(command, "is a mirror");
+    }
+    assert_eq!(boat.dav("PUT Charts/log", &[], "two").status, 403);
+    boat.json("POST", &format!("/rewind/?to={before}"));
+    assert_eq!(boat.names(""), ["Charts"]);
+    boat.does(&["removed", "--restore", "Charts/gone"]);
+    assert_eq!(boat.does(&["cat", "Charts (2)/gone"]), "soon");
+    boat.does(&["keep", "Charts", "1d"]);
+    sites.assert_equal();
+    boat.does(&["mirror", "detach", "--yes", "Charts"]);
+    sites.assert_equal();
+    boat.put("Charts/log", "two");
+    assert_eq!(sites.trip(), "");
+}
+
+#[test]
+fn a_version_that_is_larger_than_the_disk_takes_several_trips() {
+    let sites = Sites::new(&[("log", "one")]);
+    let (harbour, boat) = sites.boards();
+    sites.trip();
+    harbour.put("Charts/film", noise(1, 1_400_000));
+    for (trip, expected) in
+        [["partial", "incomplete"], ["partial", "incomplete"], ["written", "updated"]].into_iter().enumerate()
+    {
+        assert_eq!((boat.names("Charts").len(), boat.read("Charts/log")), (1, "one".to_owned()));
+        harbour.put("Charts/log", format!("trip {trip}"));
+        assert_eq!(
+            [harbour.sync_with(&["--max-size=600kB", &sites.stick]), boat.sync(&sites.stick)],
+            expected
+        );
+        assert!(sites.carried() <= 600_000);
+        boat.does(&["ipfs", "gc"]);
+    }
+    sites.assert_equal();
+    assert!(std::path::Path::new(&sites.stick).join("mine.car").exists());
+}
+
+#[test]
+fn a_damaged_or_oversized_version_changes_nothing() {
+    let sites = Sites::new(&[("log", "one")]);
+    let (harbour, boat) = sites.boards();
+    sites.trip();
+    harbour.put("Charts/log", "the second entry");
+    let damages: [fn(&mut Vec<u8>); 3] =
+        [|part| *part.last_mut().unwrap() ^= 1, |part| _ = part.pop(), |part| part.fill(0xff)];
+    for damage in damages {
+        harbour.sync(&sites.stick);
+        let mut part = std::fs::read(&sites.parts()[0]).unwrap();
+        damage(&mut part);
+        std::fs::write(&sites.parts()[0], part).unwrap();
+        assert!(boat.sync(&sites.stick).contains("damaged or cut off") && boat.read("Charts/log") == "one");
+    }
+    boat.does(&["mirror", "set", "--limit=150kB", "Charts"]);
+    harbour.put("Charts/film", noise(1, 100_000));
+    assert_eq!(sites.trip(), "updated");
+    harbour.put("Charts/film", noise(2, 100_000));
+    assert!(sites.trip().contains("its limit is 150") && boat.mirror()["state"] == "current");
+    boat.does(&["mirror", "set", "--limit=250kB", "Charts"]);
+    assert_eq!(boat.sync(&sites.stick), "updated");
+    harbour.put("Charts/film", noise(3, 100_000));
+    assert!(sites.trip().contains("its limit is 250"));
+    boat.does(&["removed", "--empty"]);
+    assert_eq!(boat.sync(&sites.stick), "updated");
+}
+
+#[test]
+fn a_lost_file_costs_only_itself_and_is_mended_from_the_source() {
+    let sites = Sites::new(&[("log", "the first entry"), ("tides", "high water at six")]);
+    let (harbour, boat) = sites.boards();
+    sites.trip();
+    harbour.put("Charts/log", "the second entry");
+    harbour.put("Charts/new", "new");
+    overwrite(&harbour.folder.join("ipfs"), b"the second entry");
+    assert_eq!(
+        [sites.trip(), boat.read("Charts/log"), boat.read("Charts/new")],
+        ["updated", "the first entry", "new"]
+    );
+    assert_eq!(boat.mirror()["skipped"]["first"][0][0], "Charts/log");
+    harbour.put("again", "the second entry");
+    overwrite(&boat.folder.join("ipfs"), b"high water at six");
+    boat.ctl(&["scrub", "--wait"]);
+    becomes(json!([[2, 2], [4, 4]]), || boat.json("GET", "/mirror-receipts/Charts")["lacking"].take());
+    boat.sync(&sites.stick);
+    assert_eq!(sites.trip(), "updated");
+    sites.assert_equal();
+    assert_eq!(boat.mirror()["skipped"]["count"], 0);
+}
+
+#[test]
+fn an_offer_ends_as_a_mark_does_and_keeps_its_name() {
+    let sites = Sites::new(&[("log", "one")]);
+    let (harbour, boat) = sites.boards();
+    harbour.does(&["add", "-r", "--replace", &sites.harbour.local("Charts", &[("log", "two")])]);
+    assert_eq!([sites.trip(), boat.read("Charts/log")], ["updated", "two"]);
+    harbour.does(&["rm", "Charts"]);
+    harbour.does(&["removed", "--restore", "Charts"]);
+    assert_eq!((harbour.sync(&sites.stick), sites.carried()), ("unassigned".to_owned(), 0));
+    assert_eq!([boat.sync(&sites.stick), boat.read("Charts/log")], ["incomplete", "two"]);
+    assert_eq!(harbour.does(&["mirror", "offer", "Charts"]), sites.name);
+    assert_eq!(harbour.sync(&sites.stick), "unassigned");
+    harbour.does(&["mirror", "withdraw", "--yes", "Charts"]);
+    let name = harbour.does(&["mirror", "offer", "Charts"]);
+    boat.does(&["mirror", "set", "--name", &name, "Charts"]);
+    harbour.put("Charts/log", "three");
+    harbour.sync_with(&["--assign=Charts", &sites.stick]);
+    assert_eq!(
+        [boat.read("Charts/log"), boat.sync(&sites.stick), boat.read("Charts/log")],
+        ["two", "updated", "three"]
+    );
+}
+
+#[test]
+fn a_kubo_reads_a_full_stick() {
+    let Some(kubo) = KuboDaemon::start_with(None, &["--offline"]) else { return };
+    let sites = Sites::new(&[("north/bay", "a bay")]);
+    sites.boards().0.put("Charts/log", "one");
+    sites.trip();
+    let part = &sites.parts()[0];
+    assert!(kubo.ok(&["dag", "import", part.to_str().unwrap()]).contains("success"));
+    let record = part.with_file_name("version.ipns-record");
+    let record: Value = serde_json::from_str(&kubo.ok(&[
+        "name",
+        "inspect",
+        "--enc=json",
+        "--verify",
+        &sites.name[6..],
+        record.to_str().unwrap(),
+    ]))
+    .unwrap();
+    assert_eq!(record["Validation"]["Valid"], true);
+    assert_eq!(
+        ["north/bay", "log"]
+            .map(|file| kubo.ok(&["cat", &format!("{}/{file}", record["Entry"]["Value"].as_str().unwrap())])),
+        ["a bay", "one"]
+    );
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_full_disk_serves_both_directions_and_three_boards_keep_their_copies() {
+    let sites = Sites::of(Cluster::of(1), Cluster::of(3), &[("log", "one")]);
+    let ((harbour, boat), stick) = (sites.boards(), sites.harbour.local("small", &[("below", "")]));
+    let Some(_disk) = crate::support::disk::SmallDisk::mount(stick.as_ref(), 3) else { return };
+    boat.does(&["copies", "Charts", "2"]);
+    boat.does(&["mkdir", "Log"]);
+    let film = harbour.put("Charts/film", noise(1, 5_000_000));
+    boat.put("Log/film", noise(2, 5_000_000));
+    harbour.does(&["mirror", "add", "Log", "--limit=1GB", "--name", &boat.does(&["mirror", "offer", "Log"])]);
+    for board in &sites.boat.peers {
+        let done =
+            [harbour.sync_with(&["--assign=Charts", &stick]), board.sync_with(&["--assign=Log", &stick])];
+        assert!(!done.concat().contains("failed"), "{done:?}");
+    }
+    harbour.sync(&stick);
+    boat.wait_status(&film, "pinned", 2);
+    becomes(1, || {
+        boat.lines("/allocations")
+            .iter()
+            .filter(|pin| pin["name"] == "working data of mirrors" && pin["replication_factor_min"] == 2)
+            .count()
+    });
+    boat.does(&["ipfs", "gc"]);
+    sites.assert_equal();
+    assert_eq!(harbour.tree_of("Log"), boat.tree_of("Log"));
+}

@@ -1,0 +1,143 @@
+//! Mirrors over HTTPS and over the public network.
+
+use crate::support::cluster::Cluster;
+use crate::support::files::becomes;
+use crate::support::kubo::KuboDaemon;
+use crate::support::logins::opened;
+use crate::support::mirrors::Sites;
+use crate::support::public::{boards, Stranger};
+use serde_json::json;
+
+#[test]
+fn a_mirror_polls_its_source_with_a_token_for_the_folder() {
+    let sites = Sites::of(opened(), Cluster::of(1), &[("log", "one")]);
+    let (harbour, boat) = sites.boards();
+    sites.trip();
+    harbour.put("Charts/log", "two");
+    let poll = |folder: &str| {
+        let token = harbour.does(&["token", "add", folder, "--read-only", "--folder", folder]);
+        crate::support::cluster::ok(
+            boat.fed(&["mirror", "set", "--url", &harbour.url(), "--every=1s", "Charts"], token.as_bytes()),
+        )
+    };
+    poll("Other");
+    boat.refuses(&["mirror", "update", "Charts"], "not offered");
+    poll("Charts");
+    becomes("two", || boat.read("Charts/log"));
+    assert_eq!(boat.sync(&sites.stick), "older");
+    harbour.does(&["token", "rm", "Charts"]);
+    boat.refuses(&["mirror", "update", "Charts"], "answers");
+    sites.assert_equal();
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_token_goes_only_to_the_pinned_certificate() {
+    let mut sites = Sites::of(opened(), Cluster::of(1), &[("log", "one")]);
+    let (folder, boat, harbour) =
+        (sites.harbour.folder.path(), &sites.boat.peers[0], &mut sites.harbour.peers[0]);
+    let (token, url) = (
+        harbour.does(&["token", "add", "boat", "--read-only", "--folder=Charts"]),
+        format!("https://{}", harbour.rest()),
+    );
+    let mut renew = |name| {
+        let pair = crate::support::certificates::make(folder, name, -1, 9)?;
+        harbour.stop();
+        harbour.edit(|config| {
+            config["api"]["restapi"]["ssl_cert_file"] = json!(pair.certificate);
+            config["api"]["restapi"]["ssl_key_file"] = json!(pair.key);
+        });
+        harbour.start(&["daemon"]);
+        pinfold_base::tls::from_pem(&std::fs::read(pair.certificate).unwrap())
+            .map(|der| pinfold_base::tls::fingerprint(&der))
+    };
+    let Some(fingerprint) = renew("first") else { return };
+    let pin = |fingerprint| {
+        boat.fed(&["mirror", "set", "--url", &url, "--fingerprint", fingerprint, "Charts"], token.as_bytes())
+            .status
+            .success()
+    };
+    assert!(!pin("AB") && pin(&fingerprint));
+    boat.does(&["mirror", "update", "Charts"]);
+    assert_eq!(boat.read("Charts/log"), "one");
+    renew("second");
+    boat.refuses(&["mirror", "update", "Charts"], "certificate");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_public_network_needs_a_mark_on_both_sides() {
+    let boat = boards(1, &json!({}));
+    let entry = boat.peers[0].go_public("--all");
+    let sites = Sites::of(boards(1, &json!({ "bootstrap": [entry] })), boat, &[("log", "one")]);
+    let ((harbour, boat), stranger) = (sites.boards(), Stranger::at(&entry));
+    harbour.go_public("--marked");
+    let tides = harbour.put("Charts/tides", "high water");
+    sites.trip();
+    let poster = boat.put("poster", "a poster");
+    becomes(true, || stranger.gets(&poster));
+    assert!(!stranger.gets(&tides));
+    harbour.put("Charts/log", "two");
+    boat.does(&["mirror", "set", "--public", "--every=1s", "Charts"]);
+    assert!(!boat.ctl(&["mirror", "update", "Charts"]).status.success());
+    harbour.does(&["public", "Charts"]);
+    becomes("two", || boat.read("Charts/log"));
+    sites.assert_equal();
+    becomes(true, || stranger.gets(&tides));
+    boat.does(&["private", "Charts"]);
+    boat.refuses(&["mirror", "update", "Charts"], "the mirror is private");
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_folder_that_a_kubo_publishes_is_mirrored_by_its_domain() {
+    let Some(kubo) = KuboDaemon::start(None) else { return };
+    let dns = crate::support::dns::DnsServer::start();
+    let cluster = boards(
+        1,
+        &json!({ "public": "marked", "pin_timeout": "5s", "dns_servers": [dns.address], "bootstrap": [kubo.ok(&["id", "-f", "<addrs>"]).lines().next()] }),
+    );
+    let board = &cluster.peers[0];
+    let publish = |files: &[(&str, &str)]| {
+        let root = kubo.ok(&[
+            "add",
+            "-Qr",
+            "--pin=false",
+            "--cid-version=0",
+            "--max-directory-links=2",
+            &cluster.local("site", files),
+        ]);
+        dns.set("site.test", Ok(&format!("/ipfs/{root}")));
+    };
+    publish(&[
+        ("a/old", "unchanged"),
+        ("b/page", "one"),
+        ("\u{e9}", "composed"),
+        ("e\u{301}", "decomposed"),
+        ("z", "last"),
+    ]);
+    board.does(&["mirror", "add", "Site", "--name=site.test", "--limit=1MB", "--public"]);
+    becomes(json!("current"), || board.mirror()["state"].take());
+    assert_eq!(
+        [
+            board.read("Site/b/page"),
+            board.mirror()["skipped"]["count"].to_string(),
+            board.mirror()["trusts_dns"].to_string()
+        ],
+        ["one", "1", "true"]
+    );
+    std::fs::remove_file(cluster.path("site/\u{e9}")).unwrap();
+    publish(&[("b/page", "two"), ("z", "dead")]);
+    for content in ["unchanged", "dead"] {
+        kubo.ok(&["block", "rm", &kubo.add(content.as_bytes(), &["--pin=false", "--cid-version=0"])]);
+    }
+    board.does(&["mirror", "update", "Site"]);
+    assert_eq!(
+        ["a/old", "b/page", "z"].map(|file| board.read(&format!("Site/{file}"))),
+        ["unchanged", "two", "last"]
+    );
+    assert_eq!(board.mirror()["skipped"]["first"], json!([["Site/z", "the source could not provide it"]]));
+    dns.set("site.test", Ok(&format!("/ipfs/{}", crate::support::cluster::cid_of(1))));
+    board.refuses(&["mirror", "update", "Site"], "nobody on the public network");
+    assert_eq!(board.names("Site").len(), 4);
+}
