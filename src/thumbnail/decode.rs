@@ -9,6 +9,8 @@ use zune_jpeg::{JpegDecoder, JpegScale};
 
 /// The largest phone cameras have 200 million.
 const MAX_PIXELS: u64 = 210_000_000;
+/// Four megapixels fit into memory several times.
+const SMALL_PIXELS: usize = 4_000_000;
 const MAX_SIDE: usize = u16::MAX as usize;
 
 type Decoder = fn(&[u8]) -> Result<Scaler, Failure>;
@@ -49,16 +51,45 @@ pub(crate) fn jpeg(file: &[u8]) -> Result<Scaler, Failure> {
     // Scaling while decoding saves most of the time and memory.
     let is_large_enough = |scale: &JpegScale| width.min(height) / scale.denominator() >= SHORT_SIDE;
     let scale = [JpegScale::Eighth, JpegScale::Quarter, JpegScale::Half].into_iter().find(is_large_enough);
+    // Beside a larger result, the thumbnail itself might not fit.
+    let fits = width * height / scale.map_or(1, |scale| scale.denominator().pow(2)) <= SMALL_PIXELS;
+    let (profile, is_progressive) = (decoder.icc_profile(), decoder.buffers_all_coefficients() == Some(true));
     decoder.set_options(options.jpeg_set_scale(scale));
+    let whole = if fits || is_progressive { whole_jpeg(decoder) } else { Err(TooLarge) };
+    let mut scaler = match whole {
+        Ok(scaler) => scaler,
+        // The decoder has no error of its own for running out of memory, which large progressive pictures do.
+        Err(_) if is_progressive && width * height > SMALL_PIXELS => return Err(TooLarge),
+        Err(_) => jpeg_by_rows(JpegDecoder::new_with_options(ZCursor::new(file), options), width, height)?,
+    };
+    scaler.profile = profile;
+    Ok(scaler)
+}
+
+fn whole_jpeg(mut decoder: JpegDecoder<ZCursor<&[u8]>>) -> Result<Scaler, Failure> {
     let (width, height) = decoder.output_dimensions().ok_or(Damaged)?;
     let mut pixels = buffer(decoder.output_buffer_size())?;
-    // The decoder has no error of its own for running out of memory, which large progressive pictures do.
-    let is_memory_hungry = decoder.buffers_all_coefficients() == Some(true) && scale.is_some();
-    decoder.decode_into(&mut pixels).or(Err(if is_memory_hungry { TooLarge } else { Damaged }))?;
-    let profile = decoder.icc_profile();
+    decoder.decode_into(&mut pixels).or(Err(Damaged))?;
     drop(decoder);
-    let mut scaler = Scaler::from_pixels(width, height, &pixels);
-    scaler.profile = profile;
+    Ok(Scaler::from_pixels(width, height, &pixels))
+}
+
+/// Slower, since it cannot scale while decoding, but a panorama need not fit into memory.
+fn jpeg_by_rows(
+    mut decoder: JpegDecoder<ZCursor<&[u8]>>,
+    width: usize,
+    height: usize,
+) -> Result<Scaler, Failure> {
+    let mut rows = decoder.scanline_output();
+    rows.start().or(Err(Damaged))?;
+    let (mut row, mut scaler) = (buffer(rows.output_row_bytes())?, Scaler::new(width, height));
+    let stride = row.len();
+    for count in 1..=height {
+        if rows.read_scanlines(&mut row, stride).is_err() || rows.output_scanline() != count {
+            return Err(Damaged);
+        }
+        scaler.push_row(&row);
+    }
     Ok(scaler)
 }
 

@@ -9,8 +9,8 @@ pub(crate) const SHORT_SIDE: usize = 400;
 /// Only the middle of a panorama is kept, since tiles are square.
 const MAX_ASPECT_RATIO: usize = 2;
 const QUALITY: u8 = 80;
-/// Enough for Display P3 and Adobe RGB.
-const MAX_PROFILE_BYTES: usize = 8 << 10;
+/// Enough for those with lookup tables, such as sRGB v4. A thumbnail itself has about 40 KB.
+const MAX_PROFILE_BYTES: usize = 64 << 10;
 
 type Colour = [f32; 3];
 

@@ -64,6 +64,22 @@ fn looks(info: PictureInfo) -> String {
 }
 
 #[test]
+fn a_panorama_is_read_row_by_row_and_keeps_a_large_profile() {
+    let (mut file, mut profile) = (Vec::new(), vec![0; 61_000]);
+    profile[16..20].copy_from_slice(b"RGB ");
+    let mut encoder = jpeg_encoder::Encoder::new(&mut file, 85);
+    encoder.add_icc_profile(&profile).unwrap();
+    let half =
+        |colours: &[[u8; 3]]| [colours[0].repeat(21_000), colours[1].repeat(21_000)].concat().repeat(48);
+    encoder
+        .encode(&[half(&PALETTE), half(&PALETTE[2..])].concat(), 42_000, 96, jpeg_encoder::ColorType::Rgb)
+        .unwrap();
+    let info = examine(&file, true);
+    assert_eq!(decode::jpeg(&info.thumbnail.as_ref().unwrap().jpeg).unwrap().profile, Some(profile));
+    assert_eq!(looks(info), "192x96 rgbw");
+}
+
+#[test]
 fn every_format_is_shrunk() {
     let (mut webp, mut gif) = (Vec::new(), Vec::new());
     image_webp::WebPEncoder::new(&mut webp)
