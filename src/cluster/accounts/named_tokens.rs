@@ -116,7 +116,7 @@ impl AccountService {
         let scope = Box::pin(self.scope(by, &new, &key, owner.as_ref())).await?;
 
         let plaintext = tokens::generate()?;
-        let now = Timestamp::now();
+        let now = self.local.corrected_time().await;
         let hash = tokens::hash(&plaintext);
         let token = Token {
             name: name.clone(),

@@ -128,7 +128,7 @@ impl Files {
             subtree = self.outline_of(&what.node, id, true).await?
         }
         subtree.top.origin = Some(what.origin(now(), false));
-        let end = Timestamp::now().plus(options.life);
+        let end = self.service.local.corrected_time().await.plus(options.life);
         self.start_link_timer(id, end, &options).await?;
         subtree.top.expires = Some(end.unix_nanos());
         let mut link = subtree.kept_top();

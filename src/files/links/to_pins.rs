@@ -66,7 +66,7 @@ impl Files {
             return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
         };
         let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
-        let made = Timestamp::now().trunc();
+        let made = self.service.local.corrected_time().await.trunc();
         let link = ShareLink {
             id: random::id()?,
             cid,

@@ -4,7 +4,8 @@
 //! Nothing replicated depends on a clock; but the leader decides *when* to propose that a pin has expired,
 //! and a contacted peer turns "in 24 hours" into a date. Both use the median of all clocks in reach, so that
 //! one wrong clock decides nothing alone. With an even number of clocks, the earlier of the middle two is
-//! used: keeping a pin too long does less harm than dropping it too soon.
+//! used: keeping a pin too long does less harm than dropping it too soon. A clock that is before this
+//! release cannot be right, and counts only for removing content, which it can only delay.
 
 use super::clocks::MemberClock;
 use super::LocalPeer;
@@ -24,6 +25,30 @@ fn median(mut clocks: Vec<i64>) -> i64 {
     clocks.get(middle).copied().unwrap_or_default()
 }
 
+/// The offsets of the clocks that can be right, or all if none can.
+fn plausible(offsets: &[(String, i64)]) -> Vec<i64> {
+    // A day's margin, since the release has a date but no time zone.
+    let least = Timestamp::released().secs - 86_400 - Timestamp::now().secs;
+    let (late_enough, too_early): (Vec<_>, _) =
+        offsets.iter().map(|(_, offset)| *offset).partition(|offset| *offset >= least);
+    if late_enough.is_empty() {
+        too_early
+    } else {
+        late_enough
+    }
+}
+
+/// How far most clocks agree that ours is off. A tie, or normal drift, leaves ours as it is.
+fn correction(offsets: Vec<i64>) -> i64 {
+    let upper = -median(offsets.iter().map(|offset| -offset).collect());
+    Some(0.clamp(median(offsets), upper)).filter(|offset| offset.abs() > TOLERANCE).unwrap_or(0)
+}
+
+fn now_plus(offset: i64) -> Timestamp {
+    let now = Timestamp::now();
+    Timestamp { secs: now.secs.saturating_add(offset), ..now }
+}
+
 fn check_confirmed(clocks: &[MemberClock], is_alone: bool) -> Result<()> {
     if is_alone || clocks.iter().any(|clock| clock.ahead_ms.is_some()) {
         return Ok(());
@@ -36,7 +61,7 @@ impl LocalPeer {
     fn offsets(&self, clocks: Vec<MemberClock>) -> (Vec<(String, i64)>, i64) {
         let others = clocks.into_iter().filter_map(|clock| Some((clock.peer, clock.ahead_ms? / 1_000)));
         let offsets: Vec<(String, i64)> = others.chain([(self.me.to_string(), 0)]).collect();
-        let agreed = median(offsets.iter().map(|(_, offset)| *offset).collect());
+        let agreed = median(plausible(&offsets));
         (offsets, agreed)
     }
 
@@ -51,14 +76,14 @@ impl LocalPeer {
             .iter()
             .any(|member| member.role == RaftRole::Voter && member.peer_id != self.me);
         check_confirmed(&clocks, is_alone)?;
-        Ok(self.time_by(clocks))
+        let (offsets, _) = self.offsets(clocks);
+        Ok(now_plus(median(offsets.into_iter().map(|(_, offset)| offset).collect())))
     }
 
     /// The median of the members' times, ignoring unreachable members.
     fn time_by(&self, clocks: Vec<MemberClock>) -> Timestamp {
         let (_, agreed) = self.offsets(clocks);
-        let now = Timestamp::now();
-        Timestamp { secs: now.secs.saturating_add(agreed), ..now }
+        now_plus(agreed)
     }
 
     async fn clocks_in_reach(&self) -> Vec<MemberClock> {
@@ -70,6 +95,13 @@ impl LocalPeer {
     #[boxed]
     pub async fn agreed_time(&self) -> Timestamp {
         self.time_by(self.clocks_in_reach().await)
+    }
+
+    /// The time from which a token or link lasts: our own, unless that is impossible or outvoted.
+    #[boxed]
+    pub async fn corrected_time(&self) -> Timestamp {
+        let (offsets, _) = self.offsets(self.clocks_in_reach().await);
+        now_plus(correction(plausible(&offsets)))
     }
 
     /// The reachable members with wrong clocks, as (peer id, its time, the agreed time).
@@ -130,5 +162,7 @@ mod tests {
         assert_eq!(median(vec![-YEAR, 1, 0]), 0);
         assert_eq!(median(vec![YEAR, YEAR, 1, 0]), 1);
         assert_eq!(median(vec![]), 0);
+        let cases = [vec![0, YEAR], vec![0, -YEAR], vec![0, 5, 5], vec![0, -YEAR, -YEAR], vec![YEAR]];
+        assert_eq!(cases.map(correction), [0, 0, 0, -YEAR, YEAR]);
     }
 }

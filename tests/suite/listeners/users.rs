@@ -366,6 +366,21 @@ fn users_wait_for_the_last_board_to_be_upgraded() {
 }
 
 #[test]
+fn an_impossible_clock_is_blamed_and_shortens_no_token() {
+    let mut cluster = boards(2);
+    let Some(clock) = Clock::new(cluster.folder.path()) else { return };
+    cluster.peers[0].stop();
+    clock.start(&mut cluster.peers[0]);
+    cluster.peers[0].does(&["mkdir", "ready"]);
+    clock.set(1_700_000_000 - pinfold_base::clock::Timestamp::now().secs);
+    for peer in &cluster.peers {
+        peer.says(&["overview"], "says 2023-11-14");
+    }
+    let token = Login::named(&cluster.peers[0], &["laptop", "--for", "90d"]);
+    support::files::becomes(200, || token.status(cluster.peers[1].rest(), "GET /version"));
+}
+
+#[test]
 fn a_clock_in_1970_makes_a_valid_certificate_and_revives_no_token() {
     let mut cluster = boards(1);
     let Some(clock) = Clock::new(cluster.folder.path()) else { return };
