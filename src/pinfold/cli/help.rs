@@ -62,6 +62,7 @@ fn program(program_name: ProgramName) -> String {
     heading(&mut out, "VERSION", pinfold_base::VERSION);
     heading(&mut out, "DESCRIPTION", details);
     if program_name == ProgramName::Pinfold {
+        tasks(&mut out, None);
         for (title, names) in topics::GROUPS {
             let group = names
                 .iter()
@@ -106,6 +107,9 @@ fn of_command(program_name: ProgramName, path: &[&'static Command], command: &'s
     if !command.children.is_empty() {
         commands(&mut out, "COMMANDS", program_name, command.children);
     }
+    if topic.is_some() {
+        tasks(&mut out, topic);
+    }
     let everyday = topics::EVERYDAY_OPTIONS
         .iter()
         .find(|(name, _)| Some(*name) == topic)
@@ -126,6 +130,21 @@ fn of_command(program_name: ProgramName, path: &[&'static Command], command: &'s
         rows(&mut out, "GLOBAL OPTIONS", &shown);
     }
     out
+}
+
+/// The tasks that are related to a command, or all.
+fn tasks(out: &mut String, command: Option<&str>) {
+    for (title, tasks) in topics::TASKS {
+        if command.is_none_or(|command| topics::is_related(command, tasks)) {
+            rows(
+                out,
+                title,
+                &Vec::from_iter(
+                    tasks.iter().map(|(task, line)| ((*task).to_owned(), format!("pinfold {line}"))),
+                ),
+            );
+        }
+    }
 }
 
 /// The command lines of `commands`: every command path, one per line.
@@ -274,6 +293,24 @@ mod tests {
                     _ => panic!("{line}"),
                 }
             }
+        }
+    }
+
+    #[test]
+    fn commands_that_sound_alike_lead_to_each_other() {
+        let parse = |line: &str| {
+            normalise(ProgramName::Pinfold, &Vec::from_iter(line.split(' ').map(str::to_owned)), &|_| None)
+        };
+        for (_, line) in topics::TASKS.iter().flat_map(|(_, tasks)| *tasks) {
+            assert!(parse(line).is_ok(), "{line}");
+        }
+        for (line, wanted) in [
+            ("--help", "pinfold rewind"),
+            ("state recover --help", "pinfold restore"),
+            ("sync --help", "add --merge"),
+        ] {
+            let Ok(CliRequest::Help(path)) = parse(line) else { panic!("{line}") };
+            assert!(help(ProgramName::Pinfold, &path).contains(wanted), "{line}");
         }
     }
 

@@ -54,6 +54,41 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
     ),
 ];
 
+/// Tasks whose commands are easily confused. The help of each of these commands shows its group.
+pub(super) const TASKS: [(&str, &[(&str, &str)]); 2] = [
+    (
+        "TO COPY FILES",
+        &[
+            ("to the cluster", "add FILE"),
+            ("again, only what has changed", "add --merge --replace NAME FOLDER"),
+            ("to this computer", "get PATH"),
+            ("to a backup disk", "backup --content FOLDER"),
+            ("to another cluster", "mirror offer FOLDER"),
+        ],
+    ),
+    (
+        "TO GET BACK",
+        &[
+            ("a removed or overwritten file", "removed --restore PATH"),
+            ("a folder as it was three days ago", "rewind FOLDER 3d"),
+            ("what a backup holds", "restore FOLDER"),
+            ("pins that have failed", "recover"),
+            ("a cluster that has lost most boards", "state recover --help"),
+        ],
+    ),
+];
+
+/// Whether somebody who asks for help on `command` may have meant one of `tasks`.
+pub(super) fn is_related(command: &str, tasks: &[(&str, &str)]) -> bool {
+    // `sync` sounds like copying files.
+    let command = if command == "sync" { "add" } else { command };
+    tasks.iter().any(|(_, line)| begins_with(line, command))
+}
+
+fn begins_with(line: &str, command: &str) -> bool {
+    line.strip_prefix(command).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+}
+
 /// The options that come first, for commands that have many.
 pub(super) const EVERYDAY_OPTIONS: [(&str, &[&str]); 2] = [
     (
@@ -166,10 +201,7 @@ const EXAMPLES: &[&str] = &[
 
 /// The examples of a command, or of all commands below it.
 pub(super) fn examples(command: &str) -> impl Iterator<Item = String> + '_ {
-    let is_of = move |line: &&&str| {
-        line.strip_prefix(command).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-    };
-    EXAMPLES.iter().filter(is_of).map(|line| format!("pinfold {line}"))
+    EXAMPLES.iter().filter(move |line| begins_with(line, command)).map(|line| format!("pinfold {line}"))
 }
 
 #[cfg(test)]
