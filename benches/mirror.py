@@ -55,7 +55,7 @@ def main() -> None:
         for number in range(args.rounds):
             changed = "Files/0/IMG_000000.txt"
             (work / changed).write_text(f"round {number}")
-            run(source, "add", "--replace", "--into=Files/0", work / changed)
+            run(source, "add", "--replace=IMG_000000.txt", "--into=Files/0", work / changed)
             trip("one change", work, source, mirror)
             assert run(mirror, "cat", changed) == f"round {number}"
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What each operation costs a board with little memory and a hard disk. See docs/design/reference-board.md.
+"""What each operation costs a board with little memory and a hard disk. See benches/README.md and docs/design/reference-board.md.
 
 With two executables, OLD and NEW, it also prints their ratios. The first one prepares the stores that are missing. Needs root.
 """

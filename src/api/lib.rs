@@ -23,7 +23,8 @@
 //!
 //! # Tasks
 //! One for each listener and each connection, and one for each resumable upload.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod certificate;

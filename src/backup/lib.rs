@@ -23,7 +23,8 @@
 //! The content is copied by `archives`. A backup must never rotate good ones out needlessly, so an unchanged
 //! snapshot is not saved again. Nor is a snapshot without pins if others exist: it more likely comes from a
 //! board that lost its data than from a deliberately emptied list. A backup stops before it fills the disk.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod archives;

@@ -20,7 +20,8 @@
 //! Reads are local. A write first catches up with a majority, then proposes operations that name the versions
 //! it saw. This crate must never return a [`NodePath`] that its viewer may not see, or replace something
 //! without being asked to.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod compat;

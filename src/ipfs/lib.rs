@@ -11,7 +11,8 @@
 //! # Tasks
 //! The embedded node has a thread that writes blocks, and tasks for Bitswap, repair, garbage collection and
 //! watching its disk.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod car;

@@ -12,7 +12,8 @@
 //! - A service uses only services above it in this table, and gets them in its constructor.
 //! - Pins, entries and blocks are read here without a check of rights, so only `files` and `cluster` may
 //!   depend on this crate.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod accounts;

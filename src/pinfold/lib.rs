@@ -16,7 +16,8 @@
 //! # Tasks
 //! The daemon keeps the peerstore and the keys current, checks the state once a day, watches its
 //! disk and certificates, and feeds systemd's watchdog.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod check;

@@ -18,7 +18,8 @@
 //!
 //! The cluster decides what is public. This crate must never send a CID that was not declared public, or
 //! dial a local address because a stranger named it. See decision 32.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod announce;

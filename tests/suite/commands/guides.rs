@@ -266,6 +266,7 @@ guides! {
     three_boards: "start/three-boards.md" on 3;
     files: "guides/files.md" on 1;
     gateway: "guides/gateway.md" on 1;
+    mirrors: "guides/mirrors.md" on 2;
     pinning_service: "guides/pinning-service.md" on 1;
     monitoring: "operations/monitoring.md" on 1;
     troubleshooting: "operations/troubleshooting.md" on 1;

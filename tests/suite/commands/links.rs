@@ -42,6 +42,7 @@ fn every_link_has_its_file_and_heading() {
         "CHANGELOG",
         "CONTRIBUTING",
         "SECURITY",
+        "benches/README",
         "cross/README",
         "packaging/README",
         "tests/README",

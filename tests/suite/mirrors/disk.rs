@@ -16,8 +16,7 @@ fn a_mirror_follows_its_source_and_a_trip_carries_only_what_is_new() {
     assert_eq!(sites.trip(), "updated");
     sites.assert_equal();
     assert_eq!(boat.tree_of("Charts")["/north/film"].0, 1_000_000_000);
-    let id = || boat.json("GET", "/files/Charts/north/bay?format=stat")["id"].take();
-    let (first, unchanged) = (sites.copy_stick("first"), id());
+    let first = sites.copy_stick("first");
     harbour.put("Charts/log", "two");
     for command in [
         &["mv", "Charts/north/film", "Charts/film"][..],
@@ -27,11 +26,12 @@ fn a_mirror_follows_its_source_and_a_trip_carries_only_what_is_new() {
         harbour.does(command);
     }
     assert_eq!([sites.trip(), boat.sync(&sites.stick), boat.sync(&first)], ["updated", "current", "older"]);
-    assert!(sites.carried() < 3_000 && unchanged.is_string() && id() == unchanged);
+    assert!(sites.carried() < 3_000);
     boat.does(&["ipfs", "gc"]);
     sites.assert_equal();
     assert_eq!((sites.trip(), boat.mirror()["version"].take()), ("current".to_owned(), json!(3)));
-    assert!(boat.does(&["removed"]).contains("Charts/gone"));
+    let removed = boat.does(&["removed"]);
+    assert!(removed.contains("Charts/gone") && !removed.contains("bay"), "{removed}");
     assert_eq!(boat.does(&["ls", "--cid", "Charts"]), harbour.does(&["ls", "--cid", "Charts"]));
 }
 
@@ -145,7 +145,7 @@ fn a_lost_file_costs_only_itself_and_is_mended_from_the_source() {
 fn an_offer_ends_as_a_mark_does_and_keeps_its_name() {
     let sites = Sites::new(&[("log", "one")]);
     let (harbour, boat) = sites.boards();
-    harbour.does(&["add", "-r", "--replace", &sites.harbour.local("Charts", &[("log", "two")])]);
+    harbour.does(&["add", "-r", "--replace=Charts", &sites.harbour.local("Charts", &[("log", "two")])]);
     assert_eq!([sites.trip(), boat.read("Charts/log")], ["updated", "two"]);
     harbour.does(&["rm", "Charts"]);
     harbour.does(&["removed", "--restore", "Charts"]);

@@ -128,8 +128,12 @@ fn a_folder_that_a_kubo_publishes_is_mirrored_by_its_domain() {
     );
     std::fs::remove_file(cluster.path("site/\u{e9}")).unwrap();
     publish(&[("b/page", "two"), ("z", "dead")]);
-    for content in ["unchanged", "dead"] {
-        kubo.ok(&["block", "rm", &kubo.add(content.as_bytes(), &["--pin=false", "--cid-version=0"])]);
+    for file in ["site/a/old", "site/z"] {
+        kubo.ok(&[
+            "block",
+            "rm",
+            &kubo.ok(&["add", "-Qn", "--cid-version=0", cluster.path(file).to_str().unwrap()]),
+        ]);
     }
     board.does(&["mirror", "update", "Site"]);
     assert_eq!(

@@ -81,7 +81,7 @@ fn many_changes_finish_by_themselves_after_a_kill() {
     becomes(json!("current"), || boat.mirror()["state"].take());
     sites.assert_equal();
     sites.boat.peers[0].stop();
-    sites.boat.peers[0].does(&["check"]);
+    sites.boat.peers[0].does(&["state", "check"]);
 }
 
 #[test]
