@@ -5,7 +5,7 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close public private swarm-key doctor selftest hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup backup-schedule restore notify completion man version help'
+        children='init daemon up join invite open close public private swarm-key doctor selftest hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup backup-schedule mirror restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
         flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
@@ -224,6 +224,32 @@ _pinfold_at() {
     'backup-schedule')
         arguments='folder'
         flags='--board --at --keep -k --take-over --same-disk --now --wait -w --off --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror')
+        children='ls offer withdraw add set sync update detach'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror ls')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror offer')
+        arguments='path'
+        flags='--resume --yes -y --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror withdraw')
+        arguments='path'
+        flags='--disk --yes -y --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror add')
+        arguments='path'
+        flags='--name --from-disk --limit --max-age --url --fingerprint --public --every --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror set')
+        arguments='path'
+        flags='--name --limit --max-age --url --fingerprint --public --every --offline --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror sync')
+        arguments='folder'
+        flags='--assign --max-size --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror update')
+        arguments='path'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mirror detach')
+        arguments='path'
+        flags='--yes -y --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'restore')
         arguments='folder'
         flags='--accounts --dry-run --no-accounts --only --discard --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -238,7 +264,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close public private swarm-key doctor selftest hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup backup-schedule restore notify completion man version help'
+        arguments='words init daemon up join invite open close public private swarm-key doctor selftest hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup backup-schedule mirror restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -429,6 +455,25 @@ _pinfold_value() {
     'backup:c' | \
     'backup-schedule:config' | \
     'backup-schedule:c' | \
+    'mirror:config' | \
+    'mirror:c' | \
+    'mirror ls:config' | \
+    'mirror ls:c' | \
+    'mirror offer:config' | \
+    'mirror offer:c' | \
+    'mirror withdraw:config' | \
+    'mirror withdraw:c' | \
+    'mirror add:from-disk' | \
+    'mirror add:config' | \
+    'mirror add:c' | \
+    'mirror set:config' | \
+    'mirror set:c' | \
+    'mirror sync:config' | \
+    'mirror sync:c' | \
+    'mirror update:config' | \
+    'mirror update:c' | \
+    'mirror detach:config' | \
+    'mirror detach:c' | \
     'restore:config' | \
     'restore:c' | \
     'notify:config' | \
@@ -943,6 +988,65 @@ _pinfold_value() {
     'backup-schedule:timeout' | \
     'backup-schedule:t' | \
     'backup-schedule:basic-auth' | \
+    'mirror:host' | \
+    'mirror:l' | \
+    'mirror:timeout' | \
+    'mirror:t' | \
+    'mirror:basic-auth' | \
+    'mirror ls:host' | \
+    'mirror ls:l' | \
+    'mirror ls:timeout' | \
+    'mirror ls:t' | \
+    'mirror ls:basic-auth' | \
+    'mirror offer:host' | \
+    'mirror offer:l' | \
+    'mirror offer:timeout' | \
+    'mirror offer:t' | \
+    'mirror offer:basic-auth' | \
+    'mirror withdraw:disk' | \
+    'mirror withdraw:host' | \
+    'mirror withdraw:l' | \
+    'mirror withdraw:timeout' | \
+    'mirror withdraw:t' | \
+    'mirror withdraw:basic-auth' | \
+    'mirror add:name' | \
+    'mirror add:limit' | \
+    'mirror add:max-age' | \
+    'mirror add:url' | \
+    'mirror add:fingerprint' | \
+    'mirror add:every' | \
+    'mirror add:host' | \
+    'mirror add:l' | \
+    'mirror add:timeout' | \
+    'mirror add:t' | \
+    'mirror add:basic-auth' | \
+    'mirror set:name' | \
+    'mirror set:limit' | \
+    'mirror set:max-age' | \
+    'mirror set:url' | \
+    'mirror set:fingerprint' | \
+    'mirror set:every' | \
+    'mirror set:host' | \
+    'mirror set:l' | \
+    'mirror set:timeout' | \
+    'mirror set:t' | \
+    'mirror set:basic-auth' | \
+    'mirror sync:max-size' | \
+    'mirror sync:host' | \
+    'mirror sync:l' | \
+    'mirror sync:timeout' | \
+    'mirror sync:t' | \
+    'mirror sync:basic-auth' | \
+    'mirror update:host' | \
+    'mirror update:l' | \
+    'mirror update:timeout' | \
+    'mirror update:t' | \
+    'mirror update:basic-auth' | \
+    'mirror detach:host' | \
+    'mirror detach:l' | \
+    'mirror detach:timeout' | \
+    'mirror detach:t' | \
+    'mirror detach:basic-auth' | \
     'restore:host' | \
     'restore:l' | \
     'restore:timeout' | \
@@ -1123,6 +1227,24 @@ _pinfold_value() {
     'backup:enc' | \
     'backup-schedule:encoding' | \
     'backup-schedule:enc' | \
+    'mirror:encoding' | \
+    'mirror:enc' | \
+    'mirror ls:encoding' | \
+    'mirror ls:enc' | \
+    'mirror offer:encoding' | \
+    'mirror offer:enc' | \
+    'mirror withdraw:encoding' | \
+    'mirror withdraw:enc' | \
+    'mirror add:encoding' | \
+    'mirror add:enc' | \
+    'mirror set:encoding' | \
+    'mirror set:enc' | \
+    'mirror sync:encoding' | \
+    'mirror sync:enc' | \
+    'mirror update:encoding' | \
+    'mirror update:enc' | \
+    'mirror detach:encoding' | \
+    'mirror detach:enc' | \
     'restore:encoding' | \
     'restore:enc' | \
     'notify:encoding' | \
@@ -1170,6 +1292,7 @@ _pinfold_value() {
     'add:into' | \
     'token add:folder' | \
     'pin import:into' | \
+    'mirror sync:assign' | \
     'restore:only')
         value='path' ;;
     'access:others')

@@ -27,7 +27,8 @@
 //!
 //! # Tasks
 //! Each service starts its own [workers](pinfold_base::worker), which `pinfold health workers` lists.
-
+//!
+#![doc = include_str!("call-paths.md")]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod accounts;
@@ -58,6 +59,7 @@ pub use events::{
 };
 pub use health::at_risk::{FileAtRisk, RiskFilter};
 pub use health::content::{ContentHealth, NamedPinTally, PinTally, UnfetchedPins};
+pub use health::explanations::{Explanation, ProblemCause, ProblemSeverity};
 pub use health::overview::{names, roughly, Overview, Problem, ProblemKind};
 pub use health::vitals::{BoardJob, BoardJobKind, BoardVitals, DiskSpace, NetworkTraffic, VitalsHistory};
 pub use health::HealthService;

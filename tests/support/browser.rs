@@ -133,6 +133,10 @@ impl Browser {
     /// Clicks the first visible button or link with this text or ARIA label. If a dialog is open, only its
     /// buttons count.
     pub fn click(&self, text: &str) {
+        if ["Pins", "Public", "People"].contains(&text) {
+            self.wait("document.getElementById('places').checkVisibility()");
+            self.run("const more = document.querySelector('#places .dots'); if (more?.checkVisibility()) more.click()");
+        }
         self.wait(&format!(
             "(() => {{ const found = [...document.querySelectorAll(document.querySelector(':modal') ? ':modal button' : 'button, a')].find((b) => \
              b.checkVisibility({{ visibilityProperty: true }}) && [b.textContent, b.ariaLabel] \

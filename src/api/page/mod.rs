@@ -65,7 +65,7 @@ static ASSETS: &[(&str, &str, &[u8])] = assets! {
     "restore.js" "rewind.js" "roles.js" "schedule.js" "selection.js" "session.js" "settings.js"
     "setup-restore.js" "snapshot.js" "thumbnails.js" "tiles.js" "toolbar.js" "transfer.js" "uploads.js"
     "versions.js" "viewer.js" "welcome.js" "zones.js"
-    "mirror-card.js" "mirror-forms.js" "mirrors.js"
+    "mirror-card.js" "mirror-forms.js" "mirrors.js" "more-places.js"
 };
 
 static VERSION: LazyLock<String> = LazyLock::new(|| {

@@ -117,9 +117,13 @@ function originFields() {
   return make("details", {}, make("summary", {}, "Fetch from an IPFS node of yours"), address, hint);
 }
 
-/** @param {import("./pin-labels.js").Scope} scope */
-export function addPins(scope) {
+/**
+ * @param {import("./pin-labels.js").Scope} scope
+ * @param {string} [searched] Filled in if it looks like a CID, a path or a link, and not like a name.
+ */
+export function addPins(scope, searched = "") {
   const list = make("textarea", { name: "list", rows: 3, required: true, spellcheck: false, autocapitalize: "none", placeholder: "bafy…\nipfs://bafy…/photos" });
+  if (/^(Qm\w{44}|baf[a-z2-7]{20,}|\w{46,})(\/|$)|^\/ip[fn]s\/|^\w+:\/\//.test(searched.trim())) list.value = searched.trim();
   const chooser = field("Or a CAR file, or a file with a list", { type: "file", required: false });
   chooser.onchange = () => { list.disabled = chooser.lastChild.files.length > 0; };
   const fields = [make("label", {}, "CIDs, paths or links, one per line", list), chooser,

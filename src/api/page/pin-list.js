@@ -134,7 +134,7 @@ export function preparePins() {
     showSelection();
   };
   at("pin-selection").append(menu("Actions", () => pinChoices(chosen()), "wide"));
-  at("add-pin").onclick = () => (page ? addPins(page.scope) : attempt(async () => addPins((await ask("pins/search?limit=1")).scope)));
+  at("add-pin").onclick = () => (page ? addPins(page.scope, search.value) : attempt(async () => addPins((await ask("pins/search?limit=1")).scope, search.value)));
   at("unfetched-pins").append(menu("Never fetched", unfetchedChoices, "wide"));
   at("retry-pins").onclick = retryAll;
   at("newer-pins").onclick = () => { turnTo(ends.slice(0, -1)); scrollTo(0, 0); };

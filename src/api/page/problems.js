@@ -7,12 +7,19 @@ import { agreed, attempt, sentence } from "./controls.js";
 import { revealLostFiles } from "./damage.js";
 import { reviewLeftovers } from "./leftovers.js";
 import { named } from "./names.js";
+import { continuation } from "./recovery.js";
 import { currentVisitor } from "./roles.js";
 import { changeSchedule } from "./schedule.js";
 
 /** @typedef {{ reason: string, count: number, example: string }} Unfetched */
-/** @typedef {{ concern: string, peer?: string, what: string, command: string, unfetched?: Unfetched[] }} Problem */
+/** @typedef {{ concern: string, peer?: string }} Cause */
+/** @typedef {Cause & { title?: string, severity?: string, remedy?: string, cause?: Cause, what: string, command: string, unfetched?: Unfetched[] }} Problem */
 /** @typedef {Record<"replace" | "remove", (peer: string) => void>} BoardActions */
+
+const SEVERITIES = ["critical", "warning", "advice"];
+
+/** @param {Cause} problem */
+const identity = ({ concern, peer }) => `${concern} ${peer}`;
 
 /**
  * @param {Unfetched[]} groups
@@ -60,15 +67,40 @@ function remedies({ concern, peer, unfetched }, { replace, remove }) {
  * @param {BoardActions} actions
  */
 export function showProblems({ leader, attention, content }, actions) {
-  const lines = attention.map((problem) => ({ ...problem, unfetched: content.never_fetched, mayAct: leader !== null && currentVisitor().role === "admin" }));
-  at("attention").hidden = lines.length === 0;
-  renewLines(at("attention").querySelector("ul"), lines, (/** @type {Problem} */ { concern, peer }) => `${concern} ${peer}`, (/** @type {typeof lines[0]} */ problem) => {
-    const offers = remedies(problem, actions);
-    const what = problem.concern === "leaderless" ? "nothing can be changed until more than half of the boards are running" : problem.what;
-    const text = make("div", { className: "name" }, sentence(what), ...(offers ? [] : [make("code", {}, named(problem.command))]));
-    const buttons = offers && problem.mayAct ? offers.map(([label, run]) => button(label, run, { className: "changes" })) : [];
-    return make("li", { className: "row" }, text, ...buttons);
+  const mayAct = leader !== null && currentVisitor().role === "admin";
+  const items = attention.filter(({ cause }) => !cause).map((problem) => {
+    const isFirst = attention.find((other) => identity(other) === identity(problem)) === problem;
+    const effects = attention.filter(({ cause }) => isFirst && cause && identity(cause) === identity(problem));
+    const severity = SEVERITIES.find((level) => [problem, ...effects].some((one) => (one.severity ?? "warning") === level));
+    return { ...problem, severity, effects, unfetched: content.never_fetched, mayAct };
   });
+  items.sort((one, other) => SEVERITIES.indexOf(one.severity) - SEVERITIES.indexOf(other.severity));
+  at("attention").hidden = items.length === 0;
+  renewLines(at("attention").querySelector("ul"), items, (/** @type {Problem} */ problem) => `${identity(problem)} ${problem.command}`,
+    (/** @type {typeof items[0]} */ problem) => item(problem, actions));
+}
+
+/**
+ * @param {Problem & { effects: Problem[], mayAct: boolean }} problem
+ * @param {BoardActions} actions
+ */
+function item(problem, actions) {
+  const [offers, concerns] = [remedies(problem, actions), [problem, ...problem.effects].map(({ concern }) => concern)];
+  // After a failover, the answer can come from a board before 0.27, which sends no title.
+  const text = make("div", { className: "name" }, ...(problem.title ? [make("h3", {}, named(problem.title))] : []), sentence(problem.remedy ?? problem.what));
+  if (!offers) text.append(make("code", {}, named(problem.command)));
+  if (problem.effects.length) text.append(foldedEffects(problem.effects));
+  const buttons = offers && problem.mayAct ? offers.map(([label, run]) => button(label, run, { className: "changes" })) : [];
+  const line = make("li", { className: `row ${problem.severity}` }, text, ...buttons, ...(concerns.includes("leaderless") ? [continuation] : []));
+  line.dataset.concerns = concerns.join(" ");
+  return line;
+}
+
+/** @param {Problem[]} effects The most urgent first. */
+function foldedEffects(effects) {
+  const [first, ...others] = effects;
+  const summary = `As a result: ${first.title[0].toLowerCase()}${first.title.slice(1)}${others.length ? `, and ${others.length} more` : ""}`;
+  return make("details", {}, make("summary", {}, named(summary)), sentence(first.remedy), ...others.map(({ title, remedy }) => sentence(`${title}. ${remedy}`)));
 }
 
 async function discardRestores() {

@@ -12,6 +12,9 @@ import { currentVisitor } from "./roles.js";
 const CHECK_EVERY = 5_000;
 const CHECK_AGAIN = 1_000;
 
+/** The offer to continue, for the list of problems, which takes the place of the banner. */
+export const continuation = make("div", {});
+
 /** @param {number} time */
 const pause = (time) => new Promise((done) => setTimeout(done, time));
 
@@ -82,6 +85,7 @@ function show(status) {
   }
   document.body.classList.toggle("stopped", status.stopped);
   at("missing").replaceChildren(...(status.missing.length ? offerToContinue(status) : []));
+  continuation.replaceChildren(...(status.missing.length ? offerToContinue(status).slice(1) : []));
   at("separated").replaceChildren(...parts);
   at("separated").hidden = !parts.length;
 }

@@ -1,6 +1,7 @@
 // What the visitor's role leaves of the page. The board enforces it; this only hides what it would refuse.
 
 import { at } from "./common.js";
+import { foldPlaces } from "./more-places.js";
 
 /** @typedef {"admin" | "member" | "guest" | "read-only"} Role */
 /** @typedef {{ user: string | null, role: Role | null, admin: boolean, login_required: boolean, folder?: string }} Visitor */
@@ -35,4 +36,5 @@ export function applyRole(found) {
     at("places").querySelector('[href="#/tokens"]').removeAttribute("hidden");
     at("own-tokens").append(at("token-list"));
   }
+  foldPlaces();
 }

@@ -105,6 +105,8 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
     }
     let report: RestoreReport<Counted, _> = output.report()?;
     let mut summary = merged(report.entries, report.changes, &report.missing, &report.notes);
+    // These explain the entries that are missing, so they come first.
+    let entries = std::mem::take(&mut summary.missing);
     for (count, noun, what) in [
         (
             report.affected_files.len() as u64,
@@ -117,6 +119,7 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
     ] {
         summary.missing.extend((count > 0).then(|| format!("{} {what}", counted(count, noun))));
     }
+    summary.missing.extend(entries);
     if report.without_content == 0 && report.left_out.iter().any(|left_out| left_out.what == "content") {
         summary.notes.push(
             "this backup lacks content, so some files can be read only if a board still has them".to_owned(),

@@ -73,11 +73,8 @@ impl BackupStatus {
     /// A problem that stops the backups names no peer, so that it stays one alert when the schedule moves.
     pub fn problems(&self) -> Vec<Problem> {
         let BackupSchedule { peer, peername, .. } = &self.schedule;
-        let problem = |peer: &str, what, command: &str| Problem {
-            concern: ProblemKind::Backup,
-            peer: peer.to_owned(),
-            what,
-            command: own(command),
+        let problem = |peer: &str, what, command: &str| {
+            Problem::new(ProblemKind::Backup, peer.to_owned(), what, own(command))
         };
         let last = match &self.last_good {
             Some(_) if self.findings.last_good_lost => "the last good one is damaged or gone".to_owned(),

@@ -75,6 +75,9 @@ pub struct ContentHealth {
     /// The files in the tree, without Removed. Boards before 0.18 do not say.
     #[serde(default)]
     pub files: Option<u64>,
+    /// The pins and pin requests that the page lists: not those that only keep files. Left out unless all pins were read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listed_pins: Option<u64>,
     /// Pins that no reachable peer has or is fetching.
     pub lost: PinTally,
     /// Pins that no reachable peer has yet.
@@ -149,6 +152,12 @@ impl ContentHealth {
 fn is_hopeless(copies: CopyCounts, age: Duration) -> bool {
     let nobody = copies.named > 0 && copies.there == 0 && copies.silent == 0;
     nobody && age >= DAY && copies.given_up == copies.named
+}
+
+fn listed_claims(pin: &Pin) -> u64 {
+    let requests =
+        pin.requests.iter().filter(|request| !request.is_replaced() || request.successor().is_some());
+    u64::from(!pin.only_requested) + requests.count() as u64
 }
 
 impl HealthService {
@@ -229,11 +238,11 @@ impl HealthService {
         let check = Arc::new(SpreadCheck::new(self));
         health.ungrouped = check.goes_by_tags().then_some(0);
         let mut plan = self.plan_survey(&check, late).await;
-        let unasked = late.to_vec();
+        let (unasked, mut listed) = (late.to_vec(), plan.chosen.is_none().then_some(0));
         let facts = move |pin: &Pin| {
             Some((
                 pin.cid,
-                pin.timestamp,
+                (pin.timestamp, listed_claims(pin)),
                 check.of(pin),
                 unasked.iter().any(|peer| pin.is_allocated_to(peer)),
             ))
@@ -246,7 +255,10 @@ impl HealthService {
             else {
                 return Ok(self.end_survey(plan, false));
             };
-            let Some(page) = page.transpose()? else { return Ok(self.end_survey(plan, true)) };
+            let Some(page) = page.transpose()? else {
+                health.listed_pins = listed;
+                return Ok(self.end_survey(plan, true));
+            };
             let awaited = page.iter().filter(|(_, copies)| copies.judge() == CopyVerdict::Awaited);
             let lost = self.lost_among(awaited.map(|((cid, ..), _)| *cid).collect()).await?;
             let failed =
@@ -261,7 +273,8 @@ impl HealthService {
                 }
             }
             self.add_to_backlog(&mut health.zone_backlog, behind).await?;
-            for ((cid, made, spread, has_late_holder), copies) in page {
+            for ((cid, (made, claims), spread, has_late_holder), copies) in page {
+                listed = listed.map(|count| count + claims);
                 plan.note(&cid, copies, &spread);
                 health.ungrouped = health.ungrouped.map(|count| count + u64::from(spread.is_ungrouped));
                 if spread.is_colocated {

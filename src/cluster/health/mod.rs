@@ -8,12 +8,13 @@
 //! | `content`, `recent`, `at_risk` | whether content has its copies; which files lack some |
 //! | `zones` | whether the copies are spread, and how long that will take |
 //! | `vitals` | each board's sensors, space, traffic and long jobs |
-//! | `overview` | all of that, in sentences |
+//! | `overview`, `explanations` | all of that, in sentences |
 
 mod alerts;
 pub(crate) mod at_risk;
 mod baseline;
 pub(crate) mod content;
+pub(crate) mod explanations;
 pub(crate) mod overview;
 mod passed_test;
 pub(crate) mod peers;

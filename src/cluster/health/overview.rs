@@ -1,6 +1,7 @@
 //! The whole cluster on one screen: boards, content, and what needs attention, each with the command that
 //! helps.
 
+use super::explanations::Explanation;
 use super::HealthService;
 use crate::backup_jobs::BackupStatus;
 use crate::recovery::{SeparatedBoard, Separation};
@@ -102,6 +103,14 @@ pub struct Problem {
     pub what: String,
     /// The command that helps, or shows more.
     pub command: String,
+    #[serde(flatten)]
+    pub explanation: Explanation,
+}
+
+impl Problem {
+    pub(crate) fn new(concern: ProblemKind, peer: String, what: String, command: String) -> Problem {
+        Problem { concern, peer, what, command, explanation: Explanation::default() }
+    }
 }
 
 /// `GET /overview` (pinfold's own).
@@ -194,12 +203,7 @@ impl HealthService {
         let isolation = Some(self.isolation.lock().join("; also, ")).filter(|what| !what.is_empty());
         overview.attention.splice(
             ..0,
-            isolation.map(|what| Problem {
-                concern: ProblemKind::Isolated,
-                peer: String::new(),
-                what,
-                command: own("doctor"),
-            }),
+            isolation.map(|what| Problem::new(ProblemKind::Isolated, String::new(), what, own("doctor"))),
         );
         overview.attention.extend(leftovers.into_iter().map(undecided));
         overview.attention.extend(crate::mirrors::problems(&self.local)?);
@@ -220,15 +224,10 @@ impl HealthService {
                 its.plain(),
                 others.plain()
             );
-            overview.attention.push(Problem {
-                concern: ProblemKind::Clock,
-                peer,
-                what,
-                command: own("doctor"),
-            });
+            overview.attention.push(Problem::new(ProblemKind::Clock, peer, what, own("doctor")));
         }
         overview.attention.extend(self.address_concerns(&overview.boards));
-        Ok(overview)
+        Ok(overview.explained())
     }
 
     /// Without a leader, a board counts as up only if it answers now.
@@ -245,9 +244,8 @@ impl HealthService {
     /// What would keep people from finding the cluster when a board fails.
     fn address_concerns(&self, boards: &[MemberHealth]) -> Vec<Problem> {
         let mut all = Vec::new();
-        let mut add = |concern, what, command| {
-            all.push(Problem { concern, peer: String::new(), what, command: own(command) })
-        };
+        let mut add =
+            |concern, what, command| all.push(Problem::new(concern, String::new(), what, own(command)));
         let holders = self.local.holder_ids();
         let open: Vec<String> = holders
             .iter()
@@ -279,7 +277,7 @@ fn unfinished(restore: UnfinishedRestore) -> Problem {
     let what = format!(
         "an unfinished restore keeps {size} until {end} UTC: if it has stopped, run it again or discard it"
     );
-    Problem { concern: ProblemKind::Restore, peer: String::new(), what, command: own("restore --discard") }
+    Problem::new(ProblemKind::Restore, String::new(), what, own("restore --discard"))
 }
 
 fn undecided(BoardLeftovers { peer, peername, count, .. }: BoardLeftovers) -> Problem {
@@ -287,7 +285,7 @@ fn undecided(BoardLeftovers { peer, peername, count, .. }: BoardLeftovers) -> Pr
         "{peername} still has {} from before it joined, which this cluster does not list: keep what you need, and delete the rest",
         counted(count, "pin")
     );
-    Problem { concern: ProblemKind::Leftovers, peer, what, command: own("leftovers") }
+    Problem::new(ProblemKind::Leftovers, peer, what, own("leftovers"))
 }
 
 fn separation(SeparatedBoard { peer, peername, state, .. }: SeparatedBoard) -> Problem {
@@ -296,7 +294,7 @@ fn separation(SeparatedBoard { peer, peername, state, .. }: SeparatedBoard) -> P
         Separation::Continued => format!("{peername} has continued without this board, which has stopped: its page offers to join again"),
         Separation::Diverged => format!("{peername} and this board have continued separately: save what only one of them has, then let it join the other"),
     };
-    Problem { concern: ProblemKind::Separated, peer, what, command: own("state cleanup --help") }
+    Problem::new(ProblemKind::Separated, peer, what, own("state cleanup --help"))
 }
 
 /// A duration in the largest unit that fits at least twice, and no less than a minute: "3 hours".
@@ -357,7 +355,7 @@ fn stranded_remedy(part: &StrandedPart, health: &ConsensusHealth) -> (String, St
 fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> {
     let mut all = Vec::new();
     let mut add = |concern, peer: &str, what: String, command: &str| {
-        all.push(Problem { concern, peer: peer.to_owned(), what, command: own(command) });
+        all.push(Problem::new(concern, peer.to_owned(), what, own(command)));
     };
     if health.leader.is_none() {
         let what = "no leader, so the cluster is read-only until more than half of its boards are running";

@@ -107,12 +107,7 @@ pub(crate) fn problems(local: &LocalPeer) -> Result<Vec<Problem>> {
         .into_iter()
         .filter(|(_, texts)| !texts.is_empty());
     Ok(all
-        .map(|(concern, texts)| Problem {
-            concern,
-            peer: String::new(),
-            what: texts.join("; "),
-            command: own("mirror ls"),
-        })
+        .map(|(concern, texts)| Problem::new(concern, String::new(), texts.join("; "), own("mirror ls")))
         .collect())
 }
 

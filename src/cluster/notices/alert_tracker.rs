@@ -131,17 +131,17 @@ fn gone(expired: &ExpiredPins, known: u64) -> Problem {
     let count = expired.count - known;
     let new = usize::try_from(count).unwrap_or(usize::MAX).min(expired.names.len());
     let latest = expired.names.iter().skip(expired.names.len() - new).take(MAX_NAMES);
-    Problem {
-        concern: ProblemKind::Expired,
-        peer: String::new(),
-        what: format!(
+    Problem::new(
+        ProblemKind::Expired,
+        String::new(),
+        format!(
             "{} expired and {} removed: {}",
             counted(count, "pin"),
             if count == 1 { "was" } else { "were" },
             names(latest, count)
         ),
-        command: own("ls"),
-    }
+        own("ls"),
+    )
 }
 
 fn name_of(peer: &str, now: &Overview) -> String {
@@ -271,12 +271,7 @@ mod tests {
     fn an_alert_about_damaged_blocks_does_not_hide_an_outage_of_their_store() {
         let (mut people, mut now, none) = (AlertTracker::default(), overview(), ExpiredPins::default());
         for (concern, minute) in [(ProblemKind::Disk, 0), (ProblemKind::Outage, 4)] {
-            now.attention.push(Problem {
-                concern,
-                peer: "a".into(),
-                what: String::new(),
-                command: String::new(),
-            });
+            now.attention.push(Problem::new(concern, "a".into(), String::new(), String::new()));
             people.due_changes(&now, &none, minutes(minute), DELAY);
             let due = people.due_changes(&now, &none, minutes(minute + 3), DELAY);
             assert_eq!(

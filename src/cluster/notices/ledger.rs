@@ -204,12 +204,7 @@ mod tests {
     use super::*;
 
     fn silent(peer: &str) -> Problem {
-        Problem {
-            concern: ProblemKind::Silent,
-            peer: peer.into(),
-            what: String::new(),
-            command: String::new(),
-        }
+        Problem::new(ProblemKind::Silent, peer.into(), String::new(), String::new())
     }
 
     fn minutes(n: u64) -> Duration {

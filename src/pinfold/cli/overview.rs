@@ -139,10 +139,17 @@ fn vitals(name: &str, of: &BoardVitals) -> Option<String> {
 
 /// What is kept, and as much about its copies as could be checked.
 fn copies(content: &ContentHealth) -> String {
-    let files = content.files.filter(|files| *files > 0).map(|files| counted(files, "file") + " and ");
-    let kept = files.unwrap_or_default() + &counted(content.pins, "pin");
+    let (files, pins) = (content.files.unwrap_or(0), content.listed_pins.unwrap_or(content.pins));
+    let kept = match (files, content.listed_pins) {
+        (0, Some(0)) => "Only folders or removed items".to_owned(),
+        (0, _) => counted(pins, "pin"),
+        (_, Some(_)) => format!("{} and {}", counted(files, "file"), counted(pins, "pin")),
+        (_, None) => {
+            format!("{} and {} (including those of the files)", counted(files, "file"), counted(pins, "pin"))
+        }
+    };
     let short = content.lost.count + content.awaited.count + content.short.count + content.copying.count;
-    let each = if content.files.unwrap_or(0) + content.pins == 1 { "" } else { "each " };
+    let each = if (files, pins) == (0, 1) { "" } else { "each " };
     let found = match short {
         0 if !content.complete => String::new(),
         0 if content.zone_backlog.is_some() => ", not all of them confirmed in every zone".into(),
@@ -150,6 +157,7 @@ fn copies(content: &ContentHealth) -> String {
             format!(", {each}with all its copies")
         }
         0 => format!(", {each}with its copies on the boards that answer"),
+        _ if pins != content.pins => ", some of them still missing copies".into(),
         _ => format!(", {short} of them still missing copies"),
     };
     let unchecked = match content.unanswered.as_slice() {
@@ -213,6 +221,7 @@ mod tests {
         let content = ContentHealth {
             pins: 7,
             files: Some(33),
+            listed_pins: Some(7),
             complete: true,
             short: PinTally { count: 1, example: "bafkqaaa".into() },
             stores: vec![store("cellar", 9_500_000_000), store("shed", 0)],

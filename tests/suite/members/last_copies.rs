@@ -223,7 +223,7 @@ fn the_overview_says_which_copies_it_could_not_check() {
     let mut cluster = Cluster::of(3);
     cluster.peers[0].does(&["add", "--wait", &cluster.photos("Photos", 0..3)]);
     add_one_copy(&cluster.peers[1], "letter");
-    cluster.peers[0].says(&["overview"], "4 files and 2 pins, each with all its copies");
+    cluster.peers[0].says(&["overview"], "4 files and 0 pins, each with all its copies");
     cluster.peers[1].kill();
     cluster.peers[2].signal("STOP");
     let overview = cluster.peers[0].does(&["overview"]);

@@ -62,6 +62,7 @@ fn an_owner_pins_finds_changes_and_removes() {
     )
     .expect("written");
     browser.click("Pin");
+    assert_eq!(browser.wait("document.querySelector('#form [name=list]')?.value"), missing);
     browser.choose("#form [type=file]", archive.to_str().expect("UTF-8"));
     browser.click("Pin");
     browser.shows("#pin-filters", "Pinned 62");

@@ -79,6 +79,10 @@ fn one_of_two_is_lost_and_comes_back() {
     lose(&mut home, 1);
     home.with_browser(|browser| {
         enter(browser, 2);
+        browser.shows("#attention", "As a result: nothing can be changed");
+        browser.shows("#attention", "Continue without it");
+        browser.wait("document.querySelectorAll('#attention li').length === 1 && !document.getElementById('read-only').checkVisibility()");
+        browser.inspect_widths("one-cause");
         browser.click("Continue without it …");
         browser.inspect("continue");
         browser.choose("#form [name=board]", "board1");

@@ -81,12 +81,7 @@ pub struct VitalsHistory {
 
 impl BoardVitals {
     pub(super) fn power_problem(&self, name: &str) -> Option<Problem> {
-        self.under_voltage?.then(|| Problem {
-            concern: ProblemKind::Power,
-            peer: self.peer.clone(),
-            what: format!("{name} has had under-voltage within the last day, which can corrupt its card and disks: give it a stronger power supply, or give its disk one of its own"),
-            command: own("scrub --wait"),
-        })
+        self.under_voltage?.then(|| Problem::new(ProblemKind::Power, self.peer.clone(), format!("{name} has had under-voltage within the last day, which can corrupt its card and disks: give it a stronger power supply, or give its disk one of its own"), own("scrub --wait")))
     }
 }
 
