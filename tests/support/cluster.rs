@@ -326,6 +326,7 @@ impl Peer {
             "GET" => agent.get(&url).call(),
             "DELETE" => agent.delete(&url).call(),
             "POST" => agent.post(&url).send_empty(),
+            "PUT" => agent.put(&url).send_empty(),
             other => panic!("no method {other}"),
         };
         let explain = |error| match error {

@@ -14,7 +14,7 @@ import { showSettings } from "./settings.js";
 
 /** @typedef {{ path: string, name: string, offered: boolean, paused: boolean, version: number | null, disks: string[] }} Source */
 /**
- * @typedef {{ path: string, name: string, state: string, version: number | null, newest: number | null, trusts_dns: boolean, age: number,
+ * @typedef {{ path: string, name: string, state: string, version: number | null, newest: number | null, trusts_dns: boolean, marked: boolean, age: number,
  *   max_age: number | null, size: number, limit: number, received_bytes: number, needed_bytes: number, url: string | null, public: boolean,
  *   skipped: { count: number, first: [string, string][] }, problem: string | null }} Mirror
  */
@@ -84,7 +84,7 @@ function mirrorRow(mirror) {
   const { path, name, state, version, skipped, received_bytes: done, needed_bytes: total } = mirror;
   const coming = mirror.newest === null ? "a new version" : `version ${mirror.newest}`;
   const shown = [version !== null && `version ${version}`, version !== null || state === "current" ? `confirmed ${roughly(mirror.age)} ago` : "no version yet"];
-  const notes = [note([`Mirror of /ipns/${name.includes(".") ? name : shortCid(name)}`, ...shown, `${bytes(mirror.size)} of ${bytes(mirror.limit)}`, mirror.trusts_dns && "trusts DNS"].filter(Boolean).join(" · "))];
+  const notes = [note([`Mirror of /ipns/${name.includes(".") ? name : shortCid(name)}`, ...shown, `${bytes(mirror.size)} of ${bytes(mirror.limit)}`, mirror.marked && "public", mirror.trusts_dns && "trusts DNS"].filter(Boolean).join(" · "))];
   if (state === "receiving") notes.push(note(`Receiving ${coming}: ${bytes(done)} of ${bytes(total)}`), make("progress", { ariaLabel: "Progress", max: total || 1, value: done }));
   if (state === "updating") notes.push(note(`Updating to ${coming} …`));
   if (mirror.problem) notes.push(report(`the last update failed: ${mirror.problem}`));

@@ -97,8 +97,18 @@ pub fn sync(client: &Client, path: &Path, assign: &[String], max_bytes: u64) -> 
     for mirror in &mirrors {
         note(&mirror.path, mirror.access.as_ref(), update_mirror(client, &disk, mirror));
     }
-    for source in &sources {
-        note(&source.path, source.access.as_ref(), write_source(client, &disk, source, max_bytes));
+    let size = |source: &SourceStatus| {
+        Some(disk.top.child(&source.name).ok()??.parts().ok()?.iter().map(|(_, size)| size).sum::<u64>())
+    };
+    let written = Vec::from_iter(
+        sources.iter().map(|source| (write_source(client, &disk, source, max_bytes), size(source))),
+    );
+    for (source, (mut done, before)) in sources.iter().zip(written) {
+        // A later source may have taken some of its room.
+        if let Some(left) = size(source).filter(|left| done.is_ok() && Some(*left) < before) {
+            done = Ok(Some(partial(left)));
+        }
+        note(&source.path, source.access.as_ref(), done);
     }
     report.others = titled_sources(&disk)?;
     report.others.retain(|other| {
@@ -196,10 +206,17 @@ pub fn describe(UpdateReport { outcome, mirror }: &UpdateReport) -> Finding {
         ),
         UpdateOutcome::Incomplete => (
             "incomplete",
-            "not changed, because no whole version for this site has come; the next trip brings it"
+            "not changed, because no whole version for this site has come; the next trip brings it, if the source has assigned it to this disk"
                 .to_owned(),
         ),
     }
+}
+
+fn partial(written: u64) -> Finding {
+    (
+        "partial",
+        format!("wrote {}, which fills the disk; the rest takes more trips", humanize::bytes(written)),
+    )
 }
 
 fn write_source(
@@ -213,15 +230,18 @@ fn write_source(
         folder.clear().and_then(|()| folder.remove(SOURCE_FILE))?;
         return Ok(Some((
             "unassigned",
-            "not on this disk any more, because it is not assigned to it".to_owned(),
+            "not on this disk any more, because it is not assigned to it: to carry it, offer it and assign it again".to_owned(),
         )));
     }
     let folder = disk.top.created(&source.name)?;
-    let receipts = folder.receipts()?;
+    let mut receipts = folder.receipts()?;
     let file = SourceFile {
         title: source.path.rsplit('/').next().unwrap_or_default().to_owned(),
         trip: receipts.first().map_or(0, |latest| latest.trip).saturating_add(1),
     };
+    // The sites of one trip take turns at being first, or one that refuses its blocks would starve the others.
+    let visited = receipts.partition_point(|other| other.trip == receipts[0].trip);
+    receipts[..visited].rotate_left(file.trip.checked_rem(visited as u64).unwrap_or(0) as usize);
     let request = DeltaRequest {
         name: source.name.clone(),
         disk: Some(disk.id.clone()),
@@ -240,9 +260,7 @@ fn write_source(
     let written = humanize::bytes(writer.written);
     match is_whole {
         true => Ok(Some(("written", format!("wrote its latest version in {written}")))),
-        false if writer.written > 0 => {
-            Ok(Some(("partial", format!("wrote {written}, which fills the disk; the rest takes more trips"))))
-        }
+        false if writer.written > 0 => Ok(Some(partial(writer.written))),
         false => Err(Error::full("the disk is full: free some space on it, or use another").into()),
     }
 }

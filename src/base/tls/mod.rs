@@ -56,7 +56,7 @@ pub fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
 pub enum ServerTrust {
     /// Those that this machine trusts.
     System,
-    /// Those signed by this authority.
+    /// The boards of the cluster that has this authority, under any name.
     Authority(Vec<u8>),
     /// The one with exactly this certificate.
     Certificate(Vec<u8>),
@@ -103,7 +103,11 @@ pub fn config(trust: &ServerTrust) -> Result<ClientConfig, String> {
             .into());
     }
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    let verifier = TrustVerifier { usual: usual.map_err(|e| e.to_string())?, certificates };
+    let verifier = TrustVerifier {
+        usual: usual.map_err(|e| e.to_string())?,
+        certificates,
+        is_cluster: matches!(trust, ServerTrust::Authority(_)),
+    };
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
@@ -112,6 +116,7 @@ pub fn config(trust: &ServerTrust) -> Result<ClientConfig, String> {
 struct TrustVerifier {
     usual: Arc<WebPkiServerVerifier>,
     certificates: Vec<CertificateDer<'static>>,
+    is_cluster: bool,
 }
 
 impl ServerCertVerifier for TrustVerifier {
@@ -127,6 +132,13 @@ impl ServerCertVerifier for TrustVerifier {
             // webpki has checked the validity period before it reports this error.
             Err(rustls::Error::InvalidCertificate(CertificateError::Other(why)))
                 if matches!(why.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) => {}
+            // A board does not know the names that lead to it from outside, but its certificate always has this one.
+            Err(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }))
+                if self.is_cluster =>
+            {
+                let local = ServerName::try_from("localhost").expect("a valid name");
+                return self.usual.verify_server_cert(certificate, others, &local, ocsp, now);
+            }
             result => return result,
         }
         if !self.certificates.iter().any(|trusted| trusted.as_ref() == certificate.as_ref()) {

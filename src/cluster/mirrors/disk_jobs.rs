@@ -72,8 +72,12 @@ impl MirrorService {
             return Err(Error::invalid("the request does not say which disk: give both `peer` and `folder`"));
         }
         if let Some(path) = &order.assign {
-            self.audit(by, "chose a disk for", &self.managed_folder(by, &TreePath::parse(path)?).await?)
-                .await;
+            self.audit(
+                by,
+                "asked for a disk to carry",
+                &self.managed_folder(by, &TreePath::parse(path)?).await?,
+            )
+            .await;
         }
         let boards = self
             .boards_in_reach()

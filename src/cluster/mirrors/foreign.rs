@@ -10,7 +10,7 @@ use pinfold_base::input::path::{Name, MAX_KEY};
 use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
-use pinfold_base::spill::Sorter;
+use pinfold_base::spill::{FingerprintSet, Sorter};
 use pinfold_ipfs::unixfs::node::PbLink;
 use pinfold_ipfs::unixfs::{Attributes, BlockGetter, BlockSink};
 use pinfold_ipfs::{unixfs, NodeKind};
@@ -66,6 +66,10 @@ fn sort_key(name: &str) -> Vec<u8> {
 struct Converter<'a> {
     blocks: Arc<dyn BlockGetter>,
     old: OldEntries,
+    /// The previous index from its start.
+    all_old: Option<IndexReader>,
+    /// Filled when it is first needed.
+    old_cids: FingerprintSet,
     is_old_whole: bool,
     writer: IndexWriter,
     sink: &'a mut dyn BlockSink,
@@ -84,6 +88,8 @@ pub(super) async fn write_index(
 ) -> Result<Index> {
     let mut converter = Converter {
         blocks,
+        all_old: old.clone(),
+        old_cids: FingerprintSet::default(),
         old: OldEntries { reader: old, next: None },
         is_old_whole,
         writer: IndexWriter::default(),
@@ -187,7 +193,42 @@ impl Converter<'_> {
         if entry.is_folder() && below.is_none() {
             entry.kind = IndexKind::Unreadable;
         }
+        if entry.kind == IndexKind::Unreadable && self.copy_moved(&entry).await? {
+            return Ok(None);
+        }
         self.writer.push(&entry, self.sink).await.map(|()| below)
+    }
+
+    /// Looks under all other paths, so that a move does not cost the mirror what nobody else has any more.
+    #[boxed]
+    async fn copy_moved(&mut self, entry: &IndexEntry) -> Result<bool> {
+        let Some(mut all) = self.all_old.clone() else { return Ok(false) };
+        let is_usable = |old: &IndexEntry| old.kind != IndexKind::Unreadable;
+        if self.old_cids.count() == 0 {
+            let mut all = all.clone();
+            while let Some(old) = all.next().await? {
+                if is_usable(&old) {
+                    self.old_cids.insert(cid_in(&old)).await?;
+                }
+            }
+        }
+        if !self.old_cids.contains(cid_in(entry))? {
+            return Ok(false);
+        }
+        while let Some(old) = all.next().await? {
+            if !is_usable(&old) || cid_in(&old) != cid_in(entry) {
+                continue;
+            }
+            let (depth, mut next) = (old.depth, Some(IndexEntry { name: entry.name.clone(), ..old }));
+            while let Some(old) = next {
+                self.writer
+                    .push(&IndexEntry { depth: old.depth - depth + entry.depth, ..old }, self.sink)
+                    .await?;
+                next = all.next().await?.filter(|below| below.depth > depth);
+            }
+            return Ok(true);
+        }
+        Ok(false)
     }
 
     async fn list(&mut self, folder: &IndexEntry) -> Result<BoxStream<'static, Result<IndexEntry>>> {

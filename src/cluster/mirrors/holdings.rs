@@ -41,6 +41,7 @@ pub(super) fn chunks_of(cid: &Cid, data: &Bytes) -> Option<Vec<PbLink>> {
 pub(super) struct Holdings {
     /// The files in the folder.
     files: FingerprintSet,
+    pub only_removed: FingerprintSet,
     /// The mirror's pins that have no copy left.
     pub lost: HashSet<Cid>,
     pub entries: u64,
@@ -101,11 +102,8 @@ impl MirrorService {
                 .as_ref()
                 .is_none_or(|origin| node.terms.removed_in >= since && origin.path.starts_with(&prefix))
         });
-        let (mut nodes, mut only_removed) = (
-            runtime::unblocked(
-                tree.walk(id).map(|found| (true, found)).chain(removed.map(|found| (false, found))),
-            ),
-            FingerprintSet::default(),
+        let mut nodes = runtime::unblocked(
+            tree.walk(id).map(|found| (true, found)).chain(removed.map(|found| (false, found))),
         );
         while let Some((is_live, found)) = nodes.next().await {
             let (_, node) = found?;
@@ -119,7 +117,7 @@ impl MirrorService {
             let is_new = if is_live {
                 holdings.files.insert(cid).await?
             } else {
-                !holdings.files.contains(cid)? && only_removed.insert(cid).await?
+                !holdings.files.contains(cid)? && holdings.only_removed.insert(cid).await?
             };
             holdings.bytes = holdings.bytes.saturating_add(if is_new { *dag_size } else { 0 });
         }
@@ -162,7 +160,7 @@ impl MirrorService {
     /// The pins of a mirror that no holder has whole. The source can mend those.
     #[boxed]
     pub(super) async fn lost_pins(&self, id: EntryId, mirror: &Mirror) -> Result<HashSet<Cid>> {
-        let (tree, mut failed) = (self.local.tree(), Vec::new());
+        let (tree, mut failed, mut queued) = (self.local.tree(), Vec::new(), Vec::new());
         let mut statuses = self
             .pins
             .status_all(StatusFilter::parse("pin_error,pinning,pin_queued,unexpectedly_unpinned")?, false)
@@ -171,15 +169,20 @@ impl MirrorService {
             let Ok(cid) = status.cid.parse::<Cid>() else { continue };
             let has_failed =
                 status.peer_map.values().any(|copy| copy.attempt_count > 1 || !copy.error.is_empty());
-            if has_failed
+            let list = if has_failed { &mut failed } else { &mut queued };
+            if list.len() < MAX_LOST
                 && tree.any_user(&cid, |path| {
                     Ok(path.top().is_some_and(|top| top.id == id || Some(top.id) == mirror.incoming))
                 })?
             {
-                failed.push(cid.to_bytes());
+                list.push(cid);
             }
         }
-        let counted = self.copies_of(failed).await?.into_iter();
+        // As after a restore without content, where each pin would first have to time out.
+        for some in queued.chunks(Command::MAX_BATCH) {
+            failed.extend(self.placement.on_no_board(some.to_vec()).await);
+        }
+        let counted = self.copies_of(failed.iter().map(Cid::to_bytes).collect()).await?.into_iter();
         Ok(counted
             .filter(|(_, copies)| copies.there == 0 && copies.silent == 0)
             .map(|(cid, _)| cid)

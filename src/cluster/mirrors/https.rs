@@ -49,7 +49,7 @@ pub(super) fn login(url: &str, token: String, fingerprint: Option<&str>) -> Resu
         let offered = OfferedCertificate::of(&endpoint, fingerprint.is_none(), &options)
             .map_err(|failure| Error::unavailable(failure.sentence(Encoding::Text).unwrap_or_default()))?;
         if offered.trust != trust && !fingerprint.is_some_and(|expected| offered.has_fingerprint(expected)) {
-            return Err(Error::invalid(format!("the source's certificate has the fingerprint {}: give the one that `pinfold open` prints there", offered.fingerprints[0])));
+            return Err(Error::invalid(format!("the source shows the fingerprint {}: give the authority's, which `pinfold open` prints there, and check that its allowed_hosts has this host name", offered.fingerprints.join(", with the authority "))));
         }
         trust = offered.trust;
     }

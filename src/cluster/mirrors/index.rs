@@ -196,6 +196,7 @@ impl Index {
 }
 
 /// Checks the structure and the limits as it reads.
+#[derive(Clone)]
 pub(super) struct IndexReader {
     blocks: Arc<dyn BlockGetter>,
     pages: Arc<[Cid]>,

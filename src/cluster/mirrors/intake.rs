@@ -28,10 +28,12 @@ use std::time::{Duration, Instant};
 
 const BATCH_BLOCKS: usize = 4_096;
 const BATCH_BYTES: u64 = 256 << 20;
+/// Several batches, because a board reports its free space late.
+const ROOM_TO_STAY: u64 = 16 * BATCH_BYTES;
 /// A stop loses the open batch, which on a slow network would take hours to fill.
 const BATCH_TIME: Duration = Duration::from_secs(120);
 /// What a tiny block counts as, for its link in the list.
-const MIN_BLOCK_BYTES: u64 = 64;
+pub(super) const MIN_BLOCK_BYTES: u64 = 64;
 
 struct Batch {
     upload: WorkingUpload,
@@ -134,8 +136,13 @@ impl Update<'_> {
     }
 
     fn new_batch(&self) -> Result<Batch> {
+        // The same holders keep a large file together, for as long as they have room.
+        let last = self.holdings.last_list.map(|cid| self.service.local.find(&cid)).transpose()?.flatten();
+        let beside = last.filter(|list| {
+            list.allocations.iter().all(|peer| self.service.metrics.can_take(peer, ROOM_TO_STAY))
+        });
         Ok(Batch {
-            upload: self.service.working_upload(self.id, self.holdings.last_list)?,
+            upload: self.service.working_upload(self.id, beside.map(|list| list.cid))?,
             links: Vec::new(),
             bytes: 0,
             began: Instant::now(),
@@ -165,7 +172,8 @@ impl Update<'_> {
     }
 
     /// Blocks of abandoned versions must not keep out one that fits.
-    async fn drop_incoming(&mut self) -> Result<()> {
+    #[boxed]
+    pub(super) async fn drop_incoming(&mut self) -> Result<()> {
         if !self.service.has_settled(self.id, self.mirror.incoming).await? {
             return Ok(());
         }

@@ -72,6 +72,8 @@ pub struct MirrorService {
     backup_jobs: Arc<BackupJobService>,
     /// The updates of one mirror take turns on this board, and so do the versions of one source.
     turns: Mutex<HashMap<EntryId, Arc<smol::lock::Mutex<()>>>>,
+    /// Counts the calls for a disk, by mirror. A poll gives way when that number changes.
+    disk_calls: Mutex<HashMap<EntryId, u64>>,
     disk_job: Mutex<Option<disk_jobs::DiskJobSlot>>,
 }
 
@@ -97,6 +99,7 @@ impl MirrorService {
             files: files.clone(),
             backup_jobs: backup_jobs.clone(),
             turns: Mutex::default(),
+            disk_calls: Mutex::default(),
             disk_job: Mutex::default(),
         })
     }

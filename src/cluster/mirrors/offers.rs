@@ -93,7 +93,7 @@ impl MirrorService {
                 }
                 None => self.create_source(folder.node.id).await?,
             }
-            self.audit(by, "offered mirrors", &folder).await;
+            self.audit(by, "made a source of", &folder).await;
         }
         self.change_source(by, path, &SourceChange::default()).await
     }

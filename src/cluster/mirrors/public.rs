@@ -98,7 +98,11 @@ impl Update<'_> {
     pub(super) async fn fetch_in_public(&mut self) -> Result<UpdateOutcome> {
         let (service, public_node) = (self.service, self.service.network.public_node()?);
         check_marked(&service.network, self.id)?;
-        let (offered, root, path) = self.resolve().await?;
+        let (mut offered, root, path) = self.resolve().await?;
+        // Without a connection, the record that we have may just be our own copy.
+        offered.is_news = offered.record.is_empty()
+            || offered.record != self.mirror.record
+            || !public_node.host().connected().is_empty();
         if let Some(outcome) = self.judge(&offered).await? {
             return Ok(outcome);
         }

@@ -1,6 +1,8 @@
 //! On a public board: makes the versions of the sources that are marked public, and publishes their records.
+//! It also serves the versions that public mirrors have, so that those outlast their sources.
 
-use super::folders::root_block;
+use super::folders::{self, root_block, NoSink};
+
 use super::signing::sign_record;
 use super::MirrorService;
 use async_trait::async_trait;
@@ -12,8 +14,10 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_peer::network::catalogue::PublishedVersion;
 use pinfold_public::PublicNode;
-use pinfold_state::tree::mirrors::{MirrorLookup as _, Source, SourceVersion};
-use pinfold_state::tree::EntryId;
+use pinfold_state::tree::mirrors::{
+    Mirror, MirrorLookup as _, MirrorNetwork, MirrorStage, Source, SourceVersion,
+};
+use pinfold_state::tree::{EntryId, Lookup as _};
 use pinfold_state::Event;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,6 +38,8 @@ pub(super) struct Publisher {
     versions: HashMap<EntryId, (u64, SourceVersion)>,
     /// By source: the number that was sent, and when.
     sent: HashMap<EntryId, (u64, Instant)>,
+    /// By mirror: the entry of the index whose root was last derived.
+    derived: HashMap<EntryId, EntryId>,
     worked: Duration,
 }
 
@@ -44,8 +50,40 @@ impl Publisher {
             changes: service.local.consensus.member_events(),
             versions: HashMap::new(),
             sent: HashMap::new(),
+            derived: HashMap::new(),
             worked: Duration::ZERO,
         }
+    }
+
+    #[boxed]
+    async fn serve(&self, public_node: &PublicNode, folder: EntryId, version: &SourceVersion) -> Result<()> {
+        let (service, root) = (&self.service, root_block(version));
+        if service.network.versions.lock().get(&folder).is_none_or(|served| served.root != root.cid) {
+            let served =
+                PublishedVersion { root: root.cid, index: version.index.cid.0, since: Timestamp::now().secs };
+            service.local.ipfs().put_blocks(vec![root]).await?;
+            service.network.versions.lock().insert(folder, served);
+            public_node.stale.notify();
+        }
+        Ok(())
+    }
+
+    /// The root is derived from the index. Serving whatever the record names would let a source publish our blocks.
+    #[boxed]
+    async fn serve_mirrored(&mut self, public_node: &PublicNode, id: EntryId, mirror: &Mirror) -> Result<()> {
+        let is_new =
+            |entry: &EntryId| mirror.stage == MirrorStage::Current && self.derived.get(&id) != Some(entry);
+        let Some(entry) = mirror.index.filter(is_new) else { return Ok(()) };
+        let cid = self.service.local.tree().node(entry)?.and_then(|node| node.cid());
+        let Some(index) = self.service.stored_index(cid).await? else { return Ok(()) };
+        self.derived.insert(id, entry);
+        let files = folders::build(index.entries(&self.service.blocks()?), None, &mut NoSink).await?;
+        let version = SourceVersion { sequence: 0, files, index: index.content() };
+        let root = root_block(&version).cid.to_string();
+        if mirror.resolution.last().is_some_and(|last| last.value.contains(&root)) {
+            self.serve(public_node, id, &version).await?;
+        }
+        Ok(())
     }
 
     #[boxed]
@@ -59,13 +97,7 @@ impl Publisher {
         let (_, version) = &self.versions[&id];
         let root = root_block(version);
         let (node, roots) = (public_node.clone(), [root.cid, version.index.cid.0, version.files.cid.0]);
-        if service.network.versions.lock().get(&source.folder).is_none_or(|served| served.root != root.cid) {
-            let served =
-                PublishedVersion { root: root.cid, index: version.index.cid.0, since: Timestamp::now().secs };
-            service.local.ipfs().put_blocks(vec![root]).await?;
-            service.network.versions.lock().insert(source.folder, served);
-            public_node.stale.notify();
-        }
+        self.serve(public_node, source.folder, version).await?;
         let is_due = self
             .sent
             .get(&id)
@@ -98,7 +130,12 @@ impl Worker for Publisher {
 
     async fn wait(&mut self, _: Option<Round>) {
         while self.versions.is_empty()
-            && self.service.local.tree().mirroring().is_ok_and(|all| all.offers.is_empty())
+            && self
+                .service
+                .local
+                .tree()
+                .mirroring()
+                .is_ok_and(|all| all.offers.is_empty() && all.mirrors.is_empty())
         {
             next_event(&self.changes).await;
         }
@@ -120,15 +157,23 @@ impl Worker for Publisher {
                 && !service.is_paused(source)
                 && service.network.is_marked(source.folder) == Ok(true)
         });
-        service
-            .network
-            .versions
-            .lock()
-            .retain(|folder, _| sources.iter().any(|(_, source)| source.folder == *folder));
+        let mut mirrors = tree.mirrors()?;
+        mirrors.retain(|(id, mirror)| {
+            public_node.is_ok()
+                && mirror.settings.network == MirrorNetwork::Public
+                && !offers.contains_key(id)
+        });
+        self.derived.retain(|known, _| mirrors.iter().any(|(id, _)| id == known));
+        service.network.versions.lock().retain(|folder, _| {
+            self.derived.contains_key(folder) || sources.iter().any(|(_, source)| source.folder == *folder)
+        });
         self.versions.retain(|known, _| sources.iter().any(|(id, _)| id == known));
         self.sent.retain(|id, _| self.versions.contains_key(id));
         for (id, source) in &sources {
             outcome = outcome.and(self.publish(&public_node.clone()?, *id, source).await);
+        }
+        for (id, mirror) in &mirrors {
+            outcome = outcome.and(self.serve_mirrored(&*public_node.clone()?, *id, mirror).await);
         }
         outcome
     }

@@ -132,9 +132,16 @@ impl MirrorService {
         change: &MirrorChange,
     ) -> Result<MirrorStatus> {
         let (folder, mut attempts) = (self.managed_folder(by, path).await?, 1..ATTEMPTS);
-        let mut settings = self.record_of(folder.node.id)?.settings;
+        let old = self.record_of(folder.node.id)?.settings;
+        let mut settings = old.clone();
         let secret = change.apply(&mut settings).await?;
         change.public.then(|| self.network.public_delegate()).transpose()?;
+        // The mark was given for other content, or came with the network.
+        let ends_mark = settings.network != MirrorNetwork::Public
+            && (old.network == MirrorNetwork::Public || old.name != settings.name);
+        if ends_mark && self.network.is_marked(folder.node.id)? {
+            self.files.view(by.clone()).mark(&folder, false).await?;
+        }
         loop {
             let mut mirror = self.finish_plan(folder.node.id).await?;
             // The index goes too, since a receipt would show it to the new source.

@@ -59,7 +59,10 @@ pub struct MirrorStatus {
     pub received_bytes: u64,
     pub needed_bytes: u64,
     pub url: Option<String>,
+    /// Whether it polls the public network.
     pub public: bool,
+    /// Whether it is marked public.
+    pub marked: bool,
     pub interval: u64,
     pub skipped: SkippedEntries,
     pub problem: Option<String>,
@@ -86,6 +89,10 @@ pub(crate) fn problems(local: &LocalPeer) -> Result<Vec<Problem>> {
                 label(id)?,
                 humanize::span(limit)
             ));
+        }
+        // A poll fails whenever a site is offline, for which there is the alert on its age.
+        if mirror.problem.is_some() && mirror.settings.network == MirrorNetwork::Offline {
+            others.push(format!("the last update of the mirror in {} failed", label(id)?));
         }
         if mirror.skipped.count > 0 {
             others.push(format!(
@@ -176,6 +183,7 @@ impl MirrorService {
             limit: limit_bytes,
             received_bytes: self.unplaced_bytes(&mirror)?.min(needed_bytes),
             needed_bytes,
+            marked: self.network.is_marked(id)?,
             public: network == MirrorNetwork::Public,
             url: if let MirrorNetwork::Https { url, .. } = network { Some(url) } else { None },
             interval,

@@ -2,6 +2,7 @@
 
 use super::holdings::{chunks_of, Holdings, ENTRY_BYTES};
 use super::index::Index;
+use super::intake::MIN_BLOCK_BYTES;
 use super::storage::if_found;
 use super::{MirrorService, Receipt};
 use cid::Cid;
@@ -35,6 +36,8 @@ pub(super) struct Survey {
     pub awaited: u64,
     /// The bytes of the files that are not in the folder yet.
     pub new_bytes: u64,
+    /// What is here of those files, counted as their batches count it.
+    pub arrived_bytes: u64,
     /// What the mirror will count towards its limit with this version.
     pub total_bytes: u64,
 }
@@ -69,23 +72,27 @@ impl<'a> Surveyor<'a> {
         lost_at_source: &FingerprintSet,
         limit: u64,
     ) -> Result<Survey> {
-        let (mut entries, mut lost_bytes) = (index.entries(&self.blocks), 0_u64);
+        let (mut entries, mut seen, mut counted_twice) =
+            (index.entries(&self.blocks), FingerprintSet::default(), 0_u64);
         while let Some(entry) = entries.next().await? {
             let Some(file) = entry.file() else { continue };
-            if self.holdings.has_file(&file.cid.0)? {
+            if self.holdings.has_file(&file.cid.0)? || seen.contains((file.cid.0, FileState::Whole))? {
                 continue;
             }
-            let (state, bytes) = if self.survey.new_bytes > limit {
-                (FileState::Incomplete, file.dag_size)
-            } else {
-                self.check_file(file).await?
-            };
-            self.survey.new_bytes = self.survey.new_bytes.saturating_add(bytes);
-            lost_bytes = lost_bytes.saturating_add(if self.holdings.lost.contains(&file.cid.0) {
-                self.recorded_size(&file.cid.0)?
-            } else {
-                0
-            });
+            let (state, bytes) =
+                if seen.contains((file.cid.0, FileState::Incomplete))? || self.survey.new_bytes > limit {
+                    (FileState::Incomplete, file.dag_size)
+                } else {
+                    self.check_file(file).await?
+                };
+            if seen.insert((file.cid.0, state)).await? {
+                self.survey.new_bytes = self.survey.new_bytes.saturating_add(bytes);
+                if self.holdings.lost.contains(&file.cid.0)
+                    || self.holdings.only_removed.contains(file.cid.0)?
+                {
+                    counted_twice = counted_twice.saturating_add(self.recorded_size(&file.cid.0)?.min(bytes));
+                }
+            }
             if state == FileState::Incomplete {
                 self.survey.awaited += u64::from(!lost_at_source.contains(file.cid.0)?);
                 self.note_lacking(entries.count);
@@ -94,7 +101,7 @@ impl<'a> Surveyor<'a> {
         let more_entries = (entries.count as u64).saturating_sub(self.holdings.entries);
         self.survey.total_bytes = [self.survey.new_bytes, entries.bytes, more_entries * ENTRY_BYTES]
             .into_iter()
-            .fold(self.holdings.bytes.saturating_sub(lost_bytes), u64::saturating_add);
+            .fold(self.holdings.bytes.saturating_sub(counted_twice), u64::saturating_add);
         Ok(self.survey)
     }
 
@@ -115,6 +122,11 @@ impl<'a> Surveyor<'a> {
         Ok((state, self.bytes.max(file.dag_size)))
     }
 
+    fn count(&mut self, bytes: u64) {
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.survey.arrived_bytes = self.survey.arrived_bytes.saturating_add(bytes.max(MIN_BLOCK_BYTES));
+    }
+
     fn recorded_size(&self, file: &Cid) -> Result<u64> {
         let entry =
             self.tree.naming(file, None, 1)?.pop().map(|id| self.tree.node(id)).transpose()?.flatten();
@@ -129,7 +141,7 @@ impl<'a> Surveyor<'a> {
                 self.holdings.has_file(&cid)?.then(|| self.recorded_size(&cid)).transpose()?
             };
             if let Some(size) = known {
-                self.bytes = self.bytes.saturating_add(size);
+                self.count(size);
                 return Ok(FileState::Whole);
             }
             for state in [FileState::Whole, FileState::Incomplete] {
@@ -141,7 +153,7 @@ impl<'a> Surveyor<'a> {
             let Some(data) = (if has_arrived { if_found(self.blocks.get(&cid).await)? } else { None }) else {
                 return self.survey.wanted.insert(cid).await.map(|_| FileState::Incomplete);
             };
-            self.bytes = self.bytes.saturating_add(data.len() as u64);
+            self.count(data.len() as u64);
             let Some(chunks) = chunks_of(&cid, &data).filter(|_| level < MAX_FILE_LEVELS) else {
                 return Ok(FileState::Malformed);
             };

@@ -19,7 +19,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::boxed;
 use pinfold_base::spill::FingerprintSet;
-use pinfold_base::{humanize, random};
+use pinfold_base::{humanize, random, runtime};
 use pinfold_files::new_id;
 use pinfold_ipfs::car;
 use pinfold_peer::principal::Principal;
@@ -27,7 +27,9 @@ use pinfold_state::codec::cut;
 use pinfold_state::tree::mirrors::{Mirror, MirrorNetwork, MirrorStage, MirrorStep, ResolvedName};
 use pinfold_state::tree::{EntryId, Lookup as _, Op, STAGED};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_PROBLEM: usize = 1_024;
 /// A confirmation is recorded at least this often, in seconds. Recording every poll would wear the card.
 const CONFIRMATION_INTERVAL: u64 = 3_600;
@@ -201,9 +203,17 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         })
         .await?;
         stored.pending.done();
+        let surveyed = self.mirror.incoming;
+        // Blocks that only abandoned versions need would fill the store.
+        let abandoned = self.service.unplaced_bytes(&self.mirror)?.saturating_sub(survey.arrived_bytes);
+        if self.index.as_ref().is_none_or(|old| old.root.cid != index.root.cid)
+            && abandoned > survey.arrived_bytes
+        {
+            self.drop_incoming().await?;
+        }
         // Until that commit, the leader could release the blocks of the previous version.
         let now = self.service.record_of(self.id)?;
-        if now.incoming != self.mirror.incoming {
+        if now.incoming != surveyed {
             (self.mirror.incoming, self.mirror.placed_bytes) = (now.incoming, now.placed_bytes);
             self.service.read_incoming(now.incoming, &mut self.holdings).await?;
             survey = self.survey(index, &FingerprintSet::default()).await?;
@@ -303,15 +313,19 @@ _ => error }
     #[boxed]
     pub async fn end(&self, outcome: Result<UpdateOutcome>) -> Result<UpdateOutcome> {
         if let Some(error) = outcome.as_ref().err().filter(|error| error.kind() != Kind::Cancelled) {
-            let note = |mirror: &mut Mirror| {
-                mirror.problem = Some(cut(error.message(), MAX_PROBLEM).to_owned());
-                Ok(())
-            };
-            if let Err(error) = self.service.change_record(self.id, &[], &note).await {
-                log::debug!(target: "mirror", "cannot record why an update failed: {error}");
-            }
+            self.note_problem(error.message()).await;
         }
         outcome
+    }
+
+    async fn note_problem(&self, problem: &str) {
+        let note = |mirror: &mut Mirror| {
+            mirror.problem = Some(cut(problem, MAX_PROBLEM).to_owned());
+            Ok(())
+        };
+        if let Err(error) = self.service.change_record(self.id, &[], &note).await {
+            log::debug!(target: "cluster", "cannot record why an update failed: {error}");
+        }
     }
 }
 
@@ -335,9 +349,17 @@ impl MirrorService {
         Ok(self.files.view(by.clone()).get(path)?.node.id)
     }
 
+    /// Interrupts a poll, which could take days. The blocks that it has committed stay.
+    async fn begin_for_disk(&self, by: &Principal, path: &TreePath) -> Result<Box<Update<'_>>> {
+        let id = self.visible_mirror(by, path).await?;
+        self.record_of(id)?;
+        *self.disk_calls.lock().entry(id).or_default() += 1;
+        Update::begin(self, id).await
+    }
+
     #[boxed]
     pub async fn receipt(&self, by: &Principal, path: &TreePath) -> Result<Receipt> {
-        Update::begin(self, self.visible_mirror(by, path).await?).await?.receipt().await
+        self.begin_for_disk(by, path).await?.receipt().await
     }
 
     #[boxed]
@@ -347,7 +369,7 @@ impl MirrorService {
         path: &TreePath,
         archive: BoxStream<'static, Result<Bytes>>,
     ) -> Result<UpdateReport> {
-        let mut update = Update::begin(self, self.visible_mirror(by, path).await?).await?;
+        let mut update = self.begin_for_disk(by, path).await?;
         let outcome = update.receive(archive, false).await;
         Ok(UpdateReport { outcome: update.end(outcome).await?, mirror: self.mirror_status(update.id)? })
     }
@@ -372,6 +394,19 @@ impl MirrorService {
 
     #[boxed]
     pub(super) async fn poll(&self, id: EntryId) -> Result<UpdateOutcome> {
+        let disk_calls = || self.disk_calls.lock().get(&id).copied();
+        let before = disk_calls();
+        let interrupted = async {
+            while disk_calls() == before {
+                runtime::sleep(DISK_CHECK_INTERVAL).await;
+            }
+            Err(superseded())
+        };
+        smol::future::or(self.fetch(id), interrupted).await
+    }
+
+    #[boxed]
+    async fn fetch(&self, id: EntryId) -> Result<UpdateOutcome> {
         let mut update = Update::begin(self, id).await?;
         let outcome = match update.mirror.settings.network {
             MirrorNetwork::Offline => {
@@ -382,6 +417,11 @@ impl MirrorService {
             MirrorNetwork::Https { login, .. } => update.fetch_by_https(login).await,
             MirrorNetwork::Public => update.fetch_in_public().await,
         };
+        if outcome == Ok(UpdateOutcome::Older) {
+            update
+                .note_problem("the source offers an older version than the mirror has: ask its owner")
+                .await;
+        }
         update.end(outcome).await
     }
 }

@@ -1,8 +1,7 @@
 //! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and
 //! reads none of it.
 
-use crate::compat;
-use crate::{Files, LinkOptions};
+use crate::{compat, Files, LinkOptions};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;

@@ -163,6 +163,9 @@ impl Files {
         });
         let Some(path) = found.await? else { return Ok(()) };
         let (what, fix) = match path.area() {
+            ROOT if self.is_mirrored(&path)? => {
+                (format!("the file {:?}", path.path()), "detach its mirror, and remove it")
+            }
             ROOT => (format!("the file {:?}", path.path()), "remove that with `pinfold rm`"),
             REMOVED => (
                 format!("the removed file {:?}", path.node.name),

@@ -19,7 +19,7 @@ pub struct MarkedEntry {
     pub is_current: bool,
 }
 
-/// By offered folder.
+/// By offered folder or mirror.
 pub(super) type PublishedVersions = Mutex<BTreeMap<EntryId, PublishedVersion>>;
 
 pub struct PublishedVersion {
@@ -29,7 +29,7 @@ pub struct PublishedVersion {
 }
 
 impl PublicNetwork {
-    /// The CIDs of the marked files and folders, which no pin keeps, and of the versions of marked sources.
+    /// The CIDs of the marked files and folders, which no pin keeps, and of the versions of marked sources and mirrors.
     pub fn public_folders(&self) -> Vec<(Cid, PinMode, i64)> {
         let mut all = Vec::from_iter(
             self.folders
@@ -38,9 +38,11 @@ impl PublicNetwork {
                 .filter_map(|marked| marked.root)
                 .map(|(cid, since)| (cid, PinMode::Recursive, since)),
         );
-        let offers = self.local.tree().mirroring().unwrap_or_default().offers;
+        let mirroring = self.local.tree().mirroring().unwrap_or_default();
         for (folder, version) in self.versions.lock().iter() {
-            if offers.contains_key(folder) && self.is_marked(*folder) == Ok(true) {
+            if (mirroring.offers.contains_key(folder) || mirroring.mirrors.contains(folder))
+                && self.is_marked(*folder) == Ok(true)
+            {
                 // The files are served only as they are now.
                 all.extend([
                     (version.root, PinMode::Direct, version.since),

@@ -62,7 +62,7 @@ fn source_text(source: &SourceStatus) -> String {
                     .to_owned()
             }
             Some(number) => format!("version {number}{}", if source.public { ", marked public" } else { "" }),
-            None => "no version yet".to_owned(),
+            None => "no version yet: it needs a disk, a poll, or `pinfold public` with its path".to_owned(),
         },
     ];
     lines.extend(source.disks.iter().map(|disk| format!("assigned to the disk {disk}")));
@@ -75,7 +75,11 @@ fn mirror_text(mirror: &MirrorStatus) -> String {
     };
     let mut lines = vec![format!("{}: mirror of /ipns/{}", raw::shown(&mirror.path), mirror.name)];
     if mirror.version.is_some() || mirror.state == "current" {
-        lines.push(format!("{}, last confirmed {} ago", version(mirror.version), humanize::span(mirror.age)));
+        lines.push(format!(
+            "{}, last confirmed {} ago",
+            version(mirror.version),
+            pinfold_cluster::roughly(mirror.age)
+        ));
     }
     lines.extend(match &*mirror.state {
         "waiting" => Some("waiting for a version".to_owned()),
@@ -100,6 +104,7 @@ fn mirror_text(mirror: &MirrorStatus) -> String {
             .or(mirror.public.then_some("the public network"))
             .map(|network| format!("polls {network} every {}", humanize::span(mirror.interval))),
     );
+    lines.extend(mirror.marked.then(|| "marked public".to_owned()));
     lines.extend(mirror.trusts_dns.then(|| "trusts DNS to name its content".to_owned()));
     lines.extend(
         mirror.max_age.map(|age| format!("raises an alert after {} without news", humanize::span(age))),

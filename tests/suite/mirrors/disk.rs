@@ -69,6 +69,46 @@ fn only_its_source_changes_a_mirror_until_it_is_detached() {
 }
 
 #[test]
+fn the_limit_counts_neither_twins_nor_an_abandoned_version() {
+    let sites = Sites::new(&[("log", "one")]);
+    let (harbour, boat) = sites.boards();
+    boat.does(&["mirror", "set", "--limit=1MB", "Charts"]);
+    harbour.put("Charts/film", noise(1, 900_000));
+    assert_eq!(
+        [harbour.sync_with(&["--max-size=600kB", &sites.stick]), boat.sync(&sites.stick)],
+        ["partial", "incomplete"]
+    );
+    harbour.put("Charts/film", noise(2, 700_000));
+    harbour.does(&["cp", "Charts/film", "Charts/twin"]);
+    assert_eq!(sites.trip(), "updated");
+    for change in [&["rm", "Charts/film", "Charts/twin"], &["removed", "--restore", "Charts/twin"]] {
+        harbour.does(change);
+        assert_eq!(sites.trip(), "updated");
+    }
+    sites.assert_equal();
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn sites_and_sources_share_a_small_disk() {
+    let (sites, stuck) = (Sites::new(&[("log", "one")]), Cluster::of(1));
+    let ((harbour, boat), other) = (sites.boards(), &stuck.peers[0]);
+    other.does(&["mirror", "add", "Charts", "--name", &sites.name, "--limit=100MB"]);
+    // The older site comes first on the disk.
+    boat.does(&["mirror", "set", "--limit=1kB", "Charts"]);
+    harbour.put("Charts/film", noise(1, 900_000));
+    assert!((0..4).any(|_| {
+        harbour.sync_with(&["--max-size=600kB", &sites.stick]);
+        assert!(boat.sync(&sites.stick).contains("limit"));
+        other.sync(&sites.stick) == "updated"
+    }));
+    boat.says(&["overview"], "the last update of the mirror");
+    harbour.does(&["cp", "Charts", "Copy"]);
+    harbour.does(&["mirror", "offer", "Copy"]);
+    assert_eq!(harbour.sync_with(&["--max-size=1200kB", "--assign=Copy", &sites.stick]), "partial partial");
+}
+
+#[test]
 fn a_version_that_is_larger_than_the_disk_takes_several_trips() {
     let sites = Sites::new(&[("log", "one")]);
     let (harbour, boat) = sites.boards();

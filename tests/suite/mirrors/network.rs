@@ -31,6 +31,18 @@ fn a_mirror_polls_its_source_with_a_token_for_the_folder() {
 }
 
 #[test]
+fn a_silent_source_does_not_hold_up_the_disk() {
+    let (sites, silent) =
+        (Sites::new(&[("log", "one")]), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    crate::support::cluster::ok(sites.boards().1.fed(&["mirror", "set", "--url", &url, "Charts"], b"token"));
+    silent.set_nonblocking(true).unwrap();
+    let mut poll = None;
+    becomes(true, || poll.insert(silent.accept()).is_ok());
+    assert_eq!(sites.boards().1.sync_with(&["--timeout=60", &sites.stick]), "updated");
+}
+
+#[test]
 #[ignore = "slow: CPU time"]
 fn the_token_goes_only_to_the_pinned_certificate() {
     let mut sites = Sites::of(opened(), Cluster::of(1), &[("log", "one")]);
@@ -84,6 +96,15 @@ fn the_public_network_needs_a_mark_on_both_sides() {
     becomes("two", || boat.read("Charts/log"));
     sites.assert_equal();
     becomes(true, || stranger.gets(&tides));
+    let disk = sites.harbour.local("other", &[("mine", "")]);
+    harbour.sync_with(&["--assign=Charts", &disk]);
+    // The root ends the first field of the archive's header.
+    let header = std::fs::read(&crate::support::mirrors::parts_on(&disk)[0]).unwrap();
+    let root = cid::Cid::read_bytes(&header[14..]).unwrap().to_string();
+    becomes(true, || stranger.gets(&root));
+    boat.does(&["mirror", "set", "--offline", "Charts"]);
+    becomes(false, || stranger.gets(&tides) || stranger.gets(&root));
+    boat.does(&["mirror", "set", "--public", "Charts"]);
     boat.does(&["private", "Charts"]);
     boat.refuses(&["mirror", "update", "Charts"], "the mirror is private");
 }
@@ -141,6 +162,15 @@ fn a_folder_that_a_kubo_publishes_is_mirrored_by_its_domain() {
         ["unchanged", "two", "last"]
     );
     assert_eq!(board.mirror()["skipped"]["first"], json!([["Site/z", "the source could not provide it"]]));
+    std::fs::rename(cluster.path("site/a"), cluster.path("site/moved")).unwrap();
+    publish(&[]);
+    kubo.ok(&[
+        "block",
+        "rm",
+        &kubo.ok(&["add", "-Qnr", "--cid-version=0", cluster.path("site/moved").to_str().unwrap()]),
+    ]);
+    board.does(&["mirror", "update", "Site"]);
+    assert_eq!(board.read("Site/moved/old"), "unchanged");
     dns.set("site.test", Ok(&format!("/ipfs/{}", crate::support::cluster::cid_of(1))));
     board.refuses(&["mirror", "update", "Site"], "nobody on the public network");
     assert_eq!(board.names("Site").len(), 4);

@@ -85,6 +85,19 @@ fn many_changes_finish_by_themselves_after_a_kill() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
+fn a_mirror_that_is_restored_without_content_takes_it_from_the_disk() {
+    let mut sites = Sites::new(&[("log", "one")]);
+    let backup = format!("{}-backup", sites.stick);
+    sites.trip();
+    sites.boards().1.does(&["backup", "--secrets", &backup]);
+    sites.boat = Cluster::of(1);
+    sites.boards().1.does(&["restore", &backup]);
+    assert_eq!(sites.boards().1.sync(&sites.stick), "updated");
+    sites.assert_equal();
+}
+
+#[test]
 fn a_disk_that_is_applied_again_does_not_make_a_mirror_younger() {
     let mut sites = Sites::new(&[("log", "one")]);
     let Some(clock) = crate::support::clock::Clock::new(sites.boat.folder.path()) else { return };

@@ -39,8 +39,7 @@ use futures::channel::oneshot;
 use libp2p::PeerId;
 use link::Shared;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::boxed;
-use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_net::Host;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
@@ -211,7 +210,9 @@ impl Bitswap {
 
     async fn fetch_in(&self, session: SessionId, cid: Cid) -> Result<Bytes> {
         verify::supported(&cid)?;
-        if let Some(data) = verify::inline(&cid) {
+        // The empty block does not arrive from Kubo.
+        let is_empty = cid.hash() == crate::unixfs::hash::cid_of(1, cid.codec(), &[]).hash();
+        if let Some(data) = verify::inline(&cid).or(is_empty.then(Bytes::new)) {
             return Ok(data);
         }
         let shared = &self.handle.shared;

@@ -516,6 +516,7 @@ fn what_cannot_be_verified_is_refused_and_what_is_in_the_cid_needs_nobody() {
         let a = node().await;
         let inline = multihash::Multihash::wrap(hash::IDENTITY, b"inside").expect("hash");
         assert_eq!(soon(a.bitswap.fetch(Cid::new_v1(hash::RAW, inline))).await, &b"inside"[..]);
+        assert!(soon(a.bitswap.fetch(raw_cid(b""))).await.is_empty());
         let murmur = multihash::Multihash::wrap(0x22, &[1; 32]).expect("hash");
         let error = a.bitswap.fetch(Cid::new_v1(hash::RAW, murmur)).await.expect_err("no hash to trust");
         assert_eq!(error.kind(), Kind::Invalid);

@@ -291,6 +291,10 @@ mod tests {
                     folders.push(entry.path());
                     continue;
                 }
+                // A build script is no part of the program.
+                if entry.file_name() == "build.rs" {
+                    continue;
+                }
                 let text = std::fs::read_to_string(entry.path()).unwrap_or_default();
                 for begin in ["env::var(\"", "env::var_os(\"", "variable(\""] {
                     for rest in text.split(begin).skip(1) {
