@@ -62,7 +62,7 @@ export async function showOverview() {
 /** One sentence on how safe everything is; a link to the boards if there is something to do. */
 function showSafety({ leader, boards, content, attention }) {
   const up = `${boards.filter((board) => board.connected).length} of ${boards.length} boards up`;
-  const needsHelp = attention.some(({ severity }) => severity !== "advice");
+  const needsHelp = attention.some(({ concern }) => !["few", "colocated", "page", "backlog", "votes"].includes(concern));
   const isAlone = boards.filter((board) => board.role !== "witness").length === 1;
   const state =  needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count || content.zone_backlog ? "Copies are being made"
     : isAlone ? "No second copy yet" : content.colocated.count ? "Some copies share a machine"

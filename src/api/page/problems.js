@@ -68,9 +68,16 @@ function remedies({ concern, peer, unfetched }, { replace, remove }) {
  */
 export function showProblems({ leader, attention, content }, actions) {
   const mayAct = leader !== null && currentVisitor().role === "admin";
-  const items = attention.filter(({ cause }) => !cause).map((problem) => {
-    const isFirst = attention.find((other) => identity(other) === identity(problem)) === problem;
-    const effects = attention.filter(({ cause }) => isFirst && cause && identity(cause) === identity(problem));
+  /** @type {Map<string, Problem[]>} */
+  const groups = new Map();
+  for (const problem of attention.filter(({ cause }) => !cause)) {
+    // Boards with the same trouble share an item, unless each needs buttons of its own.
+    const key = [problem.concern, problem.remedy ?? problem.what, mayAct && problem.concern !== "full" && problem.peer].join();
+    groups.set(key, [...groups.get(key) ?? [], problem]);
+  }
+  const items = [...groups.values()].map((group) => {
+    const problem = { ...group[0], title: group.map(({ title }) => title).join(". ") };
+    const effects = attention.filter(({ cause }) => cause && group.includes(attention.find((other) => identity(other) === identity(cause))));
     const severity = SEVERITIES.find((level) => [problem, ...effects].some((one) => (one.severity ?? "warning") === level));
     return { ...problem, severity, effects, unfetched: content.never_fetched, mayAct };
   });

@@ -360,7 +360,11 @@ jFM4eTH70lsNpuXx0A==\n\
         roots.add(trusted.clone()).expect("a root");
         let provider = Arc::new(provider(has_aes()));
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        let verifier = TrustVerifier { usual: usual.expect("a verifier"), certificates: vec![trusted] };
+        let verifier = TrustVerifier {
+            is_cluster: false,
+            usual: usual.expect("a verifier"),
+            certificates: vec![trusted],
+        };
         let name = ServerName::try_from(name).expect("a name");
         verifier.verify_server_cert(&certificate(shown), &[], &name, &[], now).map(|_| ())
     }

@@ -277,7 +277,7 @@ impl HealthService {
                 listed = listed.map(|count| count + claims);
                 plan.note(&cid, copies, &spread);
                 health.ungrouped = health.ungrouped.map(|count| count + u64::from(spread.is_ungrouped));
-                if spread.is_colocated {
+                if spread.is_colocated && !unfetched.contains_key(&cid) {
                     health.colocated.add(&cid);
                 }
                 let age = u64::try_from(Timestamp::now().secs - made.secs).unwrap_or(0);

@@ -49,7 +49,10 @@ impl Overview {
     fn explain(&self, problem: &Problem) -> Explanation {
         let title = self.title(problem);
         let remedy = match problem.concern {
-            Kind::Leaderless => "more than half of the boards must be running",
+            Kind::Leaderless => "more than half of the boards must be running; you can still open the files that the running ones have",
+Kind::Silent => "check its power and network",
+Kind::Colocated => "that machine can fail as a whole, so add a board on another one",
+Kind::Backup if problem.peer.is_empty() => self.backup.as_ref().filter(|backup| !backup.board_removed && !backup.findings.last_good_lost).and_then(|backup| backup.failure.as_ref()).map_or(&problem.what, |failure| &failure.reason),
             _ => problem.what.strip_prefix(&format!("{title}: ")).unwrap_or(&problem.what),
         };
         let root = std::iter::successors(self.cause(problem), |cause| self.cause(cause)).last();
@@ -76,7 +79,7 @@ impl Overview {
     fn cause(&self, problem: &Problem) -> Option<&Problem> {
         let holds =
             |peer: &str| self.boards.iter().any(|board| board.peer == peer && board.role != "witness");
-        self.attention.iter().find(|other| match (problem.concern, other.concern) {
+        let mut causes = self.attention.iter().filter(|other| match (problem.concern, other.concern) {
             (Kind::Silent, Kind::Separated | Kind::Split) => other.peer == problem.peer,
             (Kind::Leaderless | Kind::Few | Kind::Votes, Kind::Silent) => {
                 self.leader.is_none()
@@ -94,7 +97,9 @@ impl Overview {
                 })
             }
             _ => false,
-        })
+        });
+        // If it could follow from different things, it stands alone.
+        causes.next().filter(|first| causes.all(|other| other.concern == first.concern))
     }
 
     /// Where the message begins with a good title, this is that beginning, and the remedy leaves it out.
@@ -135,7 +140,7 @@ impl Overview {
             Kind::Votes => "no zone can work alone".into(),
             Kind::Leftovers => "a board has content to review".into(),
             Kind::Opening => format!("{board} is starting"),
-            Kind::Backup if problem.peer.is_empty() => "the backup is out of date".into(),
+            Kind::Backup if problem.peer.is_empty() => "the daily backup is not working".into(),
             Kind::Backup => "a backup needs checking".into(),
             Kind::Restore => "a restore has not finished".into(),
             Kind::Split => "another cluster has the same secret".into(),

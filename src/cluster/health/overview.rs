@@ -482,7 +482,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         }
         let what =
             format!(
-            "the store of {} is nearly full: give it a larger disk, remove files and empty Removed, or keep large \
+            "the store of {} is nearly full: give it a larger disk or storage_max, remove files and empty Removed, or keep large \
              folders on fewer boards than there are and rebalance",
             store.peername
         );

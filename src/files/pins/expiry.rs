@@ -31,8 +31,8 @@ impl ExpiryJob {
 
     async fn expire(&mut self) -> Result<()> {
         let local = &self.service.local;
-        let now = local.confirmed_time().await?;
-        self.timers.run(local, now).await?;
+        let (now, agreed) = local.confirmed_and_agreed_time().await?;
+        self.timers.run(local, agreed, now).await?;
         let applied = local.consensus.status().applied;
         // Skip the scan if the state is unchanged and nothing is due, so that an idle board stays idle.
         if self.known.is_some_and(|(at, next)| at == applied && next.is_none_or(|expiry| expiry > now)) {

@@ -69,6 +69,12 @@ impl LocalPeer {
     /// alone.
     #[boxed]
     pub async fn confirmed_time(&self) -> Result<Timestamp> {
+        self.confirmed_and_agreed_time().await.map(|(confirmed, _)| confirmed)
+    }
+
+    /// The second is later if a clock is impossible.
+    #[boxed]
+    pub async fn confirmed_and_agreed_time(&self) -> Result<(Timestamp, Timestamp)> {
         let clocks = self.clocks().await;
         let is_alone = !self
             .consensus
@@ -76,8 +82,8 @@ impl LocalPeer {
             .iter()
             .any(|member| member.role == RaftRole::Voter && member.peer_id != self.me);
         check_confirmed(&clocks, is_alone)?;
-        let (offsets, _) = self.offsets(clocks);
-        Ok(now_plus(median(offsets.into_iter().map(|(_, offset)| offset).collect())))
+        let (offsets, agreed) = self.offsets(clocks);
+        Ok((now_plus(median(offsets.into_iter().map(|(_, offset)| offset).collect())), now_plus(agreed)))
     }
 
     /// The median of the members' times, ignoring unreachable members.

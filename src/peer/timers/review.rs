@@ -23,6 +23,8 @@ const SAVE_EVERY: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs
 /// The clocks at the start of a review.
 struct ClockReadings {
     now: Timestamp,
+    /// What has run out gets this date, so that it also ends on a board whose clock is impossible.
+    confirmed: Timestamp,
     uptimes: Vec<Uptime>,
     saved: Vec<Uptime>,
 }
@@ -46,7 +48,7 @@ impl ClockReadings {
             _ => return (Some(Timer { left: Duration::ZERO, ..timer.clone() }), Duration::MAX),
         };
         let left = timer.left.saturating_sub(elapsed);
-        let end = self.now.plus(left).secs.max(0);
+        let end = if left.is_zero() { self.confirmed } else { self.now.plus(left) }.secs.max(0);
         let is_right = end.abs_diff(timer.date) <= TOLERANCE || left.is_zero() && timer.date < end;
         let has_new_boot = self.measuring().iter().any(|uptime| timer.elapsed(&[*uptime]).is_none());
         let new = (!is_right || has_new_boot || left.is_zero()).then(|| Timer {
@@ -90,7 +92,7 @@ pub struct TimerReview {
 
 impl TimerReview {
     #[boxed]
-    pub async fn run(&mut self, local: &Arc<LocalPeer>, now: Timestamp) -> Result<()> {
+    pub async fn run(&mut self, local: &Arc<LocalPeer>, now: Timestamp, confirmed: Timestamp) -> Result<()> {
         let (applied, own) = (local.consensus.status().applied, local.uptime()?);
         let booted = now.secs.saturating_sub_unsigned(own.time.as_secs());
         let is_current =
@@ -98,8 +100,12 @@ impl TimerReview {
         if is_current || Timer::page(&local.tree(), None, 1)?.is_empty() {
             return Ok(());
         }
-        let clocks =
-            ClockReadings { now, uptimes: local.uptimes().await?, saved: saved_uptimes(&local.tree())? };
+        let clocks = ClockReadings {
+            now,
+            confirmed,
+            uptimes: local.uptimes().await?,
+            saved: saved_uptimes(&local.tree())?,
+        };
         let (mut after, mut next, mut has_pins) = (None, Duration::MAX, false);
         loop {
             let page = read_page(local.clone(), after.take()).await?;
@@ -167,6 +173,7 @@ mod tests {
         let timer = Timer { target, date, left, since: uptimes(&[(1, 0)]) };
         let clocks = ClockReadings {
             now: Timestamp::from_secs((day * DAY) as i64),
+            confirmed: Timestamp::from_secs((day * DAY) as i64),
             uptimes: uptimes(now),
             saved: uptimes(&[(1, 2)]),
         };

@@ -30,6 +30,10 @@ fn after_a_login_commands_need_no_flags() {
     refused(&login("sun and sea", ""), fingerprint);
     refused(&login("sun and sea", "--fingerprint AB"), "no password was sent");
     refused(&login("wrong", &accepted), "401");
+    // The authority also counts under an address that no certificate has.
+    let elsewhere = login("wrong", &accepted).replace("10.77.0.1", "https://127.0.0.2:9094");
+    let error = boards.ok(BOARD, &format!("! {elsewhere} 2>&1"));
+    assert!(error.contains("401"), "{error}");
     for _ in 0..2 {
         boards.ok(LAPTOP, &login("sun and sea", &accepted));
     }

@@ -369,15 +369,25 @@ fn users_wait_for_the_last_board_to_be_upgraded() {
 fn an_impossible_clock_is_blamed_and_shortens_no_token() {
     let mut cluster = boards(2);
     let Some(clock) = Clock::new(cluster.folder.path()) else { return };
-    cluster.peers[0].stop();
+    for peer in &mut cluster.peers {
+        peer.stop();
+        peer.edit(|config| config["cluster"]["state_sync_interval"] = "1s".into());
+    }
+    cluster.peers[1].spawn_with(&["daemon"], |_| {});
     clock.start(&mut cluster.peers[0]);
+    cluster.peers[1].wait_ready();
     cluster.peers[0].does(&["mkdir", "ready"]);
     clock.set(1_700_000_000 - pinfold_base::clock::Timestamp::now().secs);
     for peer in &cluster.peers {
         peer.says(&["overview"], "says 2023-11-14");
     }
     let token = Login::named(&cluster.peers[0], &["laptop", "--for", "90d"]);
-    support::files::becomes(200, || token.status(cluster.peers[1].rest(), "GET /version"));
+    let brief = Login::named(&cluster.peers[0], &["brief", "--for", "1s"]);
+    for peer in &cluster.peers {
+        support::files::becomes([401, 200], || {
+            [&brief, &token].map(|token| token.status(peer.rest(), "GET /version"))
+        });
+    }
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn one_of_two_is_lost_and_comes_back() {
         enter(browser, 2);
         browser.shows("#attention", "As a result: nothing can be changed");
         browser.shows("#attention", "Continue without it");
-        browser.wait("document.querySelectorAll('#attention li').length === 1 && !document.getElementById('read-only').checkVisibility()");
+        browser.wait("document.querySelectorAll('#attention li:not(.advice)').length === 1 && !document.getElementById('read-only').checkVisibility()");
         browser.inspect_widths("one-cause");
         browser.click("Continue without it …");
         browser.inspect("continue");
