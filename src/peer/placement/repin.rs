@@ -125,7 +125,7 @@ pub(crate) struct RepinState {
     watchers: Mutex<Vec<async_channel::Sender<()>>>,
     /// Requests a pass even though nothing that is watched has changed.
     wake: Notify,
-    /// A pin has got too many or too few holders since the last pass began.
+    /// A pin may have got too many or too few holders since the last pass began.
     miscounted: AtomicBool,
     miscounted_news: Notify,
     /// The verifications that the passes have requested.
@@ -197,6 +197,11 @@ impl RepinState {
                     false
                 }
             },
+            // A member can join, get a pin and be removed between two rounds, which then see no difference.
+            Event::MembersChanged => {
+                self.miscounted.store(true, Ordering::SeqCst);
+                false
+            }
             Event::Replaced => {
                 verifications.clear();
                 true
