@@ -94,7 +94,10 @@ fn sites_and_sources_share_a_small_disk() {
     let (sites, stuck) = (Sites::new(&[("log", "one")]), Cluster::of(1));
     let ((harbour, boat), other) = (sites.boards(), &stuck.peers[0]);
     other.does(&["mirror", "add", "Charts", "--name", &sites.name, "--limit=100MB"]);
-    // The older site comes first on the disk.
+    let mut both = [boat, other];
+    both.sort_by_key(|site| site.json("GET", "/mirror-receipts/Charts")["site"].to_string());
+    // The stuck site's receipt comes first on the disk.
+    let [boat, other] = both;
     boat.does(&["mirror", "set", "--limit=1kB", "Charts"]);
     harbour.put("Charts/film", noise(1, 900_000));
     assert!((0..4).any(|_| {
