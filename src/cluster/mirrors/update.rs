@@ -70,6 +70,7 @@ pub(super) struct Update<'a> {
     /// What counts towards the limit, except for the files that are arriving.
     pub bytes_besides_new_files: u64,
     has_read_files: bool,
+    has_read_lost: bool,
     _turn: smol::lock::MutexGuardArc<()>,
 }
 
@@ -82,8 +83,7 @@ impl<'a> Update<'a> {
         Box::pin(async move {
             let turn = service.turn(id).await;
             service.prepare().await?;
-            let (mirror, mut holdings) = (service.finish_plan(id).await?, Holdings::default());
-            holdings.lost = service.lost_pins(id, &mirror).await?;
+            let (mirror, holdings) = (service.finish_plan(id).await?, Holdings::default());
             let entry = mirror.index.map(|entry| service.local.tree().node(entry)).transpose()?.flatten();
             let index = service.stored_index(entry.and_then(|entry| entry.cid())).await?;
             Ok(Box::new(Update {
@@ -94,21 +94,31 @@ impl<'a> Update<'a> {
                 index,
                 bytes_besides_new_files: 0,
                 has_read_files: false,
+                has_read_lost: false,
                 _turn: turn,
             }))
         })
     }
 
-    fn lacks_nothing(&self) -> bool {
-        self.mirror.stage == MirrorStage::Current
+    async fn read_lost(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.has_read_lost, true) {
+            self.holdings.lost = self.service.lost_pins(self.id, &self.mirror).await?;
+        }
+        Ok(())
+    }
+
+    async fn lacks_nothing(&mut self) -> Result<bool> {
+        self.read_lost().await?;
+        Ok(self.mirror.stage == MirrorStage::Current
             && self.mirror.skipped.count == 0
             && self.holdings.lost.is_empty()
-            && self.index.is_some()
+            && self.index.is_some())
     }
 
     #[boxed]
     async fn survey(&mut self, index: &Index, lost_at_source: &FingerprintSet) -> Result<Survey> {
         if !std::mem::replace(&mut self.has_read_files, true) {
+            self.read_lost().await?;
             self.service.read_files(self.id, self.mirror.since, &mut self.holdings).await?;
             self.service.read_incoming(self.mirror.incoming, &mut self.holdings).await?;
         }
@@ -119,7 +129,8 @@ impl<'a> Update<'a> {
 
     #[boxed]
     pub async fn receipt(&mut self) -> Result<Receipt> {
-        let lacks = match self.index.clone().filter(|_| !self.lacks_nothing()) {
+        let is_whole = self.lacks_nothing().await?;
+        let lacks = match self.index.clone().filter(|_| !is_whole) {
             Some(index) => self.survey(&index, &FingerprintSet::default()).await?.receipt,
             None => Receipt::default(),
         };
@@ -162,7 +173,7 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         if is_older(&offered.resolution, &self.mirror.resolution)? {
             return Ok(Some(UpdateOutcome::Older));
         }
-        if offered.resolution != self.mirror.resolution || !self.lacks_nothing() {
+        if offered.resolution != self.mirror.resolution || !self.lacks_nothing().await? {
             return Ok(None);
         }
         self.confirm(offered).await.map(Some)
