@@ -41,6 +41,8 @@ pub struct DiskFindings {
     /// Includes backups that are not described, such as tar files.
     pub count: usize,
     pub is_complete: bool,
+    /// Whether some site uses the disk to carry mirrors.
+    pub has_mirrors: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -48,6 +50,8 @@ pub struct FolderFindings {
     backups: Vec<FoundBackup>,
     count: usize,
     is_complete: bool,
+    #[serde(default)]
+    has_mirrors: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -79,6 +83,7 @@ pub fn search_disk(places: &CardPaths, disk: &Device) -> DiskFindings {
     for part in parts.into_iter().take(MAX_PARTITIONS) {
         let found = search_partition(places, part).unwrap_or_default();
         all.count += found.count;
+        all.has_mirrors |= found.has_mirrors;
         all.is_complete &= found.is_complete;
         all.backups.extend(found.backups.into_iter().map(|backup| (part.clone(), backup)));
     }
@@ -97,7 +102,11 @@ fn search_partition(places: &CardPaths, part: &Device) -> Option<FolderFindings>
 /// Searches breadth-first, since most backups are near the top. Does not follow links.
 pub fn search_folder(top: &Path) -> FolderFindings {
     let mut search = Search {
-        found: FolderFindings { is_complete: true, ..FolderFindings::default() },
+        found: FolderFindings {
+            is_complete: true,
+            has_mirrors: top.join(pinfold_backup::mirror_disk::TOP_FOLDER).exists(),
+            ..FolderFindings::default()
+        },
         waiting: VecDeque::from([top.to_owned()]),
         until: Instant::now() + SEARCH_TIMEOUT,
     };

@@ -28,6 +28,8 @@ pub struct RestoreChoices {
     searching: bool,
     /// There are backups that cannot be restored here.
     others: bool,
+    /// A disk could not be searched to its end.
+    unsearched: bool,
 }
 
 #[derive(Clone, Serialize)]
@@ -86,6 +88,7 @@ pub fn list(board: &Board) -> Result<RestoreChoices> {
     Ok(RestoreChoices {
         searching: plugged_in.count() > spare.len(),
         others: spare.iter().map(|disk| disk.findings.count).sum::<usize>() > backups.len(),
+        unsearched: spare.iter().any(|disk| !disk.findings.is_complete),
         room: available_space(&board.places, content),
         backups,
         begun,

@@ -48,7 +48,11 @@ pub fn offers(role: &DiskRole, board: &Board, devices: &[Device]) -> Vec<DiskOff
     disks::spare(board, devices)
         .into_iter()
         .filter(|disk| is_suitable(&disk.device) && !disk.device.ro && is_free(disk))
-        .map(|disk| DiskOffer { usable: usable_part(&disk).and_then(|part| part.fstype.clone()), disk })
+        .map(|disk| {
+            let part =
+                usable_part(&disk).filter(|_| role.mount != BACKUP.mount || !disk.findings.has_mirrors);
+            DiskOffer { usable: part.and_then(|part| part.fstype.clone()), disk }
+        })
         .collect()
 }
 
@@ -65,6 +69,11 @@ pub fn choose(board: &Board, id: u64, erase: bool, erase_backups: bool) -> Resul
         disk.check_erasing(erase_backups)?;
         programs::run(Command::new(places.script("format-backup-disk")).arg(&disk.device.path))?;
         disk = offered()?;
+    }
+    if disk.findings.has_mirrors {
+        return Err(Error::invalid(
+            "that disk carries mirrors to other sites, and backups hold the cluster's keys: use another disk",
+        ));
     }
     let part = usable_part(&disk).ok_or_else(|| {
         Error::invalid("that disk is not formatted as ext4, exFAT or FAT: erase it, or use another disk")

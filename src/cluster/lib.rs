@@ -168,12 +168,13 @@ impl Cluster {
             BackupService::new(&local, &metrics, &secrets, &network, &placement, &pins, &files, &mirrors);
         let events = EventService::new(&local);
 
-        local.start();
+        let clocks = local.start();
         naming.start();
         recovery.start();
         network.start();
         backup_jobs.start();
         let tasks = [
+            vec![clocks],
             pins.start(),
             health.start(),
             metrics.start(),

@@ -11,6 +11,7 @@ use pinfold_base::input::text;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
+use std::io::ErrorKind::{NotFound, PermissionDenied};
 use std::io::Read;
 use std::path::Path;
 
@@ -44,8 +45,12 @@ impl Env {
 
     /// Adds the credentials of a folder for variables that are not set.
     fn with_credentials(mut self, folder: &Path) -> Self {
-        let Ok(entries) = std::fs::read_dir(folder) else { return self };
-        for entry in entries.flatten() {
+        let listing = std::fs::read_dir(folder).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
+        // A shell can inherit the folder of another user's service.
+        if listing.as_ref().is_err_and(|error| !matches!(error.kind(), NotFound | PermissionDenied)) {
+            self.0.entry("CLUSTER_SECRET".to_owned()).or_insert_with(|| UNREADABLE.to_owned());
+        }
+        for entry in listing.unwrap_or_default() {
             let Ok(name) = entry.file_name().into_string() else { continue };
             let name = name.strip_prefix(CREDENTIAL_PREFIX).unwrap_or(&name);
             if name.starts_with(PREFIX) {
@@ -121,6 +126,8 @@ mod tests {
         assert_eq!(env.get("CLUSTER_ODD"), Some("\u{fffd}"), "never as if it were not there");
         assert_eq!(env.names().count(), 4);
         assert_eq!(Env::empty().with_credentials(Path::new("/nonexistent")), Env::empty());
+        let unlisted = Env::empty().with_credentials(&folder.path().join("swarm.key"));
+        assert_eq!(unlisted.get("CLUSTER_SECRET"), Some(UNREADABLE));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use super::{new_entry, new_id, Files, OnConflict, PlacedEntry, WriteTarget};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::boxed;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{EntryId, EntryKind, Folder, FolderForm, Lookup as _, NodePath, Op, Viewer, ROOT};
 
 /// Maximum attempts at a copy, which restarts if a pin of its source disappears.
@@ -50,7 +51,8 @@ impl Files {
 
     pub(super) fn check_movable(&self, from: &NodePath, folder: EntryId) -> Result<()> {
         if from.node.folder == folder {
-            self.check_write(from).and(self.check_owner(from))
+            self.tree.mirroring()?.check_outside(from)?;
+            self.check_owner(from)
         } else {
             self.check_removable(from)
         }

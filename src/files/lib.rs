@@ -79,6 +79,7 @@ use pinfold_peer::pins::PinService;
 use pinfold_peer::placement::PlacementService;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
+use pinfold_state::tree::ROOT;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, Lookup as _, MoveHistory, Node, NodePath, Op, OpBatch, Tree, TreeChange,
     TreeWalk, Viewer, FIRST_ID,
@@ -256,6 +257,11 @@ impl Files {
         Ok(self.right(path)? == AccessLevel::Write)
     }
 
+    pub fn is_mirror(&self, node: &Node) -> Result<bool> {
+        Ok(node.folder == ROOT && self.tree.mirroring()?.mirrors.contains(&node.id))
+    }
+
+    /// Whether a path leads to a mirror, or into one.
     pub fn is_mirrored(&self, path: &NodePath) -> Result<bool> {
         Ok(self.tree.mirroring()?.covers(path))
     }

@@ -108,6 +108,15 @@ impl PublicNode {
         Ok(pointer)
     }
 
+    /// Fails unless somebody answers now. The caller must refuse records that are older than those it has seen.
+    #[boxed]
+    pub async fn look_up_uncached(&self, name: &str) -> Result<NameTarget> {
+        match ipns::parse(name) {
+            Some(key) => self.newest_record(&key, None, true).await,
+            None => self.dnslink(name).await,
+        }
+    }
+
     pub(super) async fn dnslink(&self, domain: &str) -> Result<NameTarget> {
         let (values, ttl) = self.txt(&format!("_dnslink.{domain}"), "dnslink=").await?;
         let value = values.into_iter().filter(|value| ContentPath::parse(value).is_ok()).min();

@@ -165,7 +165,10 @@ pub enum RosterChange {
 
 impl RosterChange {
     /// Adds the accounts of a backup, using the variant that older boards understand if possible.
-    pub fn merge(saved: Roster) -> RosterChange {
+    pub fn merge(mut saved: Roster) -> RosterChange {
+        for ended in saved.sign_outs.values_mut().filter(|ended| ended.sessions.len() > MAX_ENDED) {
+            ended.end_all();
+        }
         if saved.rights == Rights::default() {
             RosterChange::Merge(Box::new(saved))
         } else {

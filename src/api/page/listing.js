@@ -8,7 +8,7 @@ import { ask, route } from "./common.js";
 /**
  * A file or folder as the API describes it, with `path`, the array of its names.
  * @typedef {{ name: string, path: string[], kind: string, cid: string, size: number, modified: string, can: Action[],
- *   category?: string, preview?: boolean, files?: number, quota?: number, access?: Access }} Entry
+ *   category?: string, preview?: boolean, files?: number, quota?: number, access?: Access, mirror?: boolean }} Entry
  */
 /** @typedef {Entry & { count: number, free?: number, next?: string }} Folder */
 /** @typedef {{ column: string, isReversed: boolean }} Order */

@@ -27,6 +27,7 @@ import { named, plain } from "./names.js";
  * @property {import("./erasing.js").Disk[]} disks
  * @property {boolean} searching
  * @property {boolean} others There are backups that this page cannot restore.
+ * @property {boolean} unsearched A disk could not be searched to its end.
  */
 
 const form = at("restore").querySelector("form");
@@ -81,11 +82,12 @@ function showBackup() {
 export async function renewRestore(isUnfinished) {
   choices = await ask("backups").catch(() => choices);
   if (!choices) return;
-  const { backups, begun, searching, others } = choices;
+  const { backups, begun, searching, others, unsearched } = choices;
   at("restore").hidden = !backups.length;
   at("no-backup").hidden = backups.length > 0;
   if (searching) at("no-backup").textContent = "Looking for backups on a disk …";
   else if (others) at("no-backup").textContent = "The backups on the disk cannot be restored here: they have no files, or are tar files that a computer must unpack first.";
+  else if (unsearched) at("no-backup").textContent = "The board could not search all of the disk. If it has a backup, plug it in again, or check it on a computer.";
   else at("no-backup").textContent = isUnfinished ? "Plug in the disk with the backup again." : "To restore a backup, plug in its disk.";
   const options = backups.map(({ id, taken, whole }) => [id, `${taken ? moment(taken) : "Date unknown"}${whole ? "" : " (incomplete)"}`]);
   fill(backupList, options, isPicked ? backupList.value : begun ?? backups.find(({ whole }) => whole)?.id);

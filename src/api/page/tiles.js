@@ -61,7 +61,7 @@ function type(entry) {
   if (!isFolder(entry)) return entry.kind === "symlink" ? "Link" : entry.name.match(EXTENSION)?.[1].toUpperCase() ?? "File";
   const { access, files } = entry;
   const who = access && access.others !== "write" && (access.others === "none" && !Object.keys(access.users).length ? "private" : "restricted");
-  return [files === 1 ? "1 file" : `${number(files)} files`, who].filter(Boolean).join(" · ");
+  return [files === 1 ? "1 file" : `${number(files)} files`, entry.mirror && "mirror", who].filter(Boolean).join(" · ");
 }
 
 /**

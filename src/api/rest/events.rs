@@ -15,6 +15,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::{Cluster, ClusterEvent, LogPosition, Subscription, SubscriptionStart};
 use pinfold_files::Files;
+use pinfold_state::tree::mirrors::WORKING_DATA;
 use pinfold_state::{Event as StateEvent, Member, Pin};
 use serde::Serialize;
 use serde_json::{json, Value};
@@ -213,7 +214,9 @@ impl EventWriter {
                 // Hide only unnamed pins. A named one was added for all to see, even if its entries are
                 // already gone or do not exist yet.
                 ClusterEvent::Change(_, event)
-                    if event.pin().is_some_and(|pin| pin.name.is_empty() && !self.files.shows(pin)) => {}
+                    if event.pin().is_some_and(|pin| {
+                        ["", WORKING_DATA].contains(&&*pin.name) && !self.files.shows(pin)
+                    }) => {}
                 ClusterEvent::Change(place, event) => {
                     if let Some((name, data)) = change(event, &members) {
                         self.form.write(&mut out, Some(&self.id(*place)), name, &data);

@@ -55,6 +55,8 @@ struct SortedEntry {
     can: Vec<FileAction>,
     #[serde(skip_serializing_if = "Option::is_none")]
     category: Option<&'static str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    mirror: bool,
 }
 
 impl RestCall {
@@ -131,7 +133,12 @@ fn sorted_listing(files: Files, folder: &Node, stat: FileStat, page: SortedPage)
     let head = SortedHead { stat, can: files.actions(folder.id)?, count: page.count, next: page.next };
     let entries = page.entries.into_iter().map(move |(name, node)| {
         let category = category(&node.name).filter(|_| !node.is_folder());
-        Ok(SortedEntry { info: info(name, &node), can: files.actions(node.id)?, category })
+        Ok(SortedEntry {
+            info: info(name, &node),
+            can: files.actions(node.id)?,
+            category,
+            mirror: files.is_mirror(&node)?,
+        })
     });
     with_entries(&head, runtime::unblocked(entries))
 }

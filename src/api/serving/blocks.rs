@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
+use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_files::Files;
@@ -27,6 +28,8 @@ pub(crate) const FIRST_BLOCKS_TIMEOUT: Duration = Duration::from_secs(10);
 const MID_RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often an answer that skips lost content checks whether a block is lost.
 const LOST_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A chunk of the usual size, with its framing.
+const MAX_REMEMBERED: usize = 257 << 10;
 
 /// A reader for one answer.
 pub(crate) struct BlockReader {
@@ -37,6 +40,8 @@ pub(crate) struct BlockReader {
     /// Whether it has skipped a block.
     has_lost: AtomicBool,
     memory: RequestMemory,
+    /// Until the answer begins, the latest block. A file's root is read for its size and type, and again for its content.
+    latest: Mutex<Option<(Cid, Bytes)>>,
 }
 
 impl BlockReader {
@@ -47,7 +52,15 @@ impl BlockReader {
         memory: &RequestMemory,
     ) -> Arc<BlockReader> {
         let [is_under_way, skips_lost, has_lost] = Default::default();
-        Arc::new(BlockReader { from, limit, is_under_way, skips_lost, has_lost, memory: memory.clone() })
+        Arc::new(BlockReader {
+            from,
+            limit,
+            is_under_way,
+            skips_lost,
+            has_lost,
+            memory: memory.clone(),
+            latest: Mutex::default(),
+        })
     }
 
     /// With `skip-lost=true`, the client continues past lost content. The first lost block gets the usual
@@ -89,6 +102,7 @@ impl BlockReader {
     ) -> Result<BoxStream<'static, Result<T>>> {
         let first = pieces.next().await.transpose()?;
         self.is_under_way.store(true, Ordering::Relaxed);
+        self.latest.lock().take();
         Ok(stream::iter(first.map(Ok)).chain(pieces).boxed())
     }
 
@@ -127,7 +141,14 @@ impl BlockReader {
 #[async_trait]
 impl BlockGetter for BlockReader {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
-        self.memory.read_block(|| self.get_in_time(cid)).await
+        if let Some((_, block)) = self.latest.lock().as_ref().filter(|(latest, _)| latest == cid) {
+            return Ok(block.clone());
+        }
+        let block = self.memory.read_block(|| self.get_in_time(cid)).await?;
+        if block.len() <= MAX_REMEMBERED && !self.is_under_way.load(Ordering::Relaxed) {
+            *self.latest.lock() = Some((*cid, block.clone()));
+        }
+        Ok(block)
     }
 
     async fn reserve(&self, length: usize) -> Result<()> {
@@ -154,6 +175,21 @@ mod tests {
             runtime::sleep(self.0).await;
             Ok(Bytes::from_static(b"x"))
         }
+    }
+
+    #[test]
+    fn a_root_is_fetched_once() {
+        let blocks = BlockReader::of(
+            Arc::new(Slow(Duration::from_millis(20))),
+            MID_RESPONSE_TIMEOUT,
+            &RequestMemory::default(),
+        );
+        let [root, other] = [b"x", b"y"].map(|data| cid_of(1, RAW, data));
+        runtime::block_on(async {
+            blocks.get(&root).await.unwrap();
+            assert!(futures::poll!(blocks.get(&root)).is_ready());
+            assert!(futures::poll!(blocks.get(&other)).is_pending());
+        });
     }
 
     #[test]

@@ -259,6 +259,14 @@ fn write_source(
         writer.copy(&mut archive, &file).map_err(|error| archive.failure.take().unwrap_or(error.into()))?;
     let written = humanize::bytes(writer.written);
     match is_whole {
+        true if writer.unreadable > 0 => Ok(Some((
+            "written",
+            format!(
+                "wrote its latest version in {written}, without {} that no board could read: see \
+                 `pinfold ls --lost`",
+                counted(writer.unreadable, "file")
+            ),
+        ))),
         true => Ok(Some(("written", format!("wrote its latest version in {written}")))),
         false if writer.written > 0 => Ok(Some(partial(writer.written))),
         false => Err(Error::full("the disk is full: free some space on it, or use another").into()),

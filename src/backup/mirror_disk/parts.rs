@@ -4,6 +4,7 @@ use super::layout::{part_name, Disk, DiskFolder, SourceFile, RECORD_FILE, SOURCE
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::types::json;
+use pinfold_cluster::mirrors::LOSS_NOTE;
 use pinfold_ipfs::unixfs::proto::read_varint;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write as _};
@@ -34,6 +35,12 @@ pub(super) fn read_section(archive: &mut dyn Read) -> io::Result<Vec<u8>> {
     Err(io::Error::other(
         "the version is damaged or cut off, so the mirror stays as it is: the next trip brings it again",
     ))
+}
+
+fn block_in(section: &[u8]) -> io::Result<&[u8]> {
+    let mut rest = read_varint(section).unwrap_or_default().1;
+    Cid::read_bytes(&mut rest).map_err(io::Error::other)?;
+    Ok(rest)
 }
 
 /// Reads the parts as one archive.
@@ -87,6 +94,8 @@ pub(super) struct PartWriter<'a> {
     /// The most that all deltas together may take.
     max_bytes: u64,
     pub written: u64,
+    /// The files that the source could not read.
+    pub unreadable: u64,
 }
 
 impl<'a> PartWriter<'a> {
@@ -102,7 +111,7 @@ impl<'a> PartWriter<'a> {
                 folder,
             });
         }
-        Ok(PartWriter { folder, others, max_bytes, written: 0 })
+        Ok(PartWriter { folder, others, max_bytes, written: 0, unreadable: 0 })
     }
 
     /// Shortens the deltas that have been delivered, and then those that are longer than ours, until `needed` bytes fit.
@@ -145,8 +154,7 @@ impl<'a> PartWriter<'a> {
                 break;
             }
             if number == 1 {
-                let mut record = read_varint(&section).unwrap_or_default().1;
-                Cid::read_bytes(&mut record).map_err(io::Error::other)?;
+                let record = block_in(&section)?;
                 folder
                     .write(SOURCE_FILE, &json::to_vec(source)?)
                     .and_then(|()| folder.write(RECORD_FILE, record))?;
@@ -160,6 +168,8 @@ impl<'a> PartWriter<'a> {
                 part.write_all(&section).map_err(|error| folder.failed(error))?;
                 self.written += section.len() as u64;
                 section = read_section(archive)?;
+                self.unreadable +=
+                    u64::from(block_in(&section).is_ok_and(|block| block.starts_with(LOSS_NOTE)));
             }
             part.flush().map_err(|error| folder.failed(error))?;
             folder.finish_file(part.get_ref(), &part_name(number))?;

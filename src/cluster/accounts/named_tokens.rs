@@ -123,8 +123,7 @@ impl AccountService {
             read_only: new.read_only || user.is_some_and(|user| user.read_only),
             secret: pinfold_peer::accounts::fingerprint(&hash),
             user: owner.zip(user.map(|user| user.generation)),
-            // A board refuses tokens from its future.
-            created: now.secs.min(Timestamp::now().secs),
+            created: now.secs,
             expires: new.life.map(|life| now.plus(life).secs),
             last_used: None,
         };

@@ -49,10 +49,20 @@ impl Overview {
     fn explain(&self, problem: &Problem) -> Explanation {
         let title = self.title(problem);
         let remedy = match problem.concern {
-            Kind::Leaderless => "more than half of the boards must be running; you can still open the files that the running ones have",
-Kind::Silent => "check its power and network",
-Kind::Colocated => "that machine can fail as a whole, so add a board on another one",
-Kind::Backup if problem.peer.is_empty() => self.backup.as_ref().filter(|backup| !backup.board_removed && !backup.findings.last_good_lost).and_then(|backup| backup.failure.as_ref()).map_or(&problem.what, |failure| &failure.reason),
+            Kind::Leaderless => {
+                "more than half of the boards must be running; you can still open the files \
+                 that the running ones have"
+            }
+            Kind::Silent => "check its power and network",
+            Kind::Colocated => "that machine can fail as a whole, so add a board on another one",
+            // Their messages count the pins of files too, which the page does not list.
+            Kind::Lost | Kind::Short => {
+                problem.what.split_once(": ").map_or(&*problem.what, |(_, advice)| advice)
+            }
+            Kind::Backup if problem.peer.is_empty() => (self.backup.as_ref())
+                .filter(|backup| !backup.board_removed && !backup.findings.last_good_lost)
+                .and_then(|backup| backup.failure.as_ref())
+                .map_or(&problem.what, |failure| &failure.reason),
             _ => problem.what.strip_prefix(&format!("{title}: ")).unwrap_or(&problem.what),
         };
         let root = std::iter::successors(self.cause(problem), |cause| self.cause(cause)).last();
@@ -110,7 +120,7 @@ Kind::Backup if problem.peer.is_empty() => self.backup.as_ref().filter(|backup| 
             Kind::Leaderless => "nothing can be changed".into(),
             Kind::Silent => format!("{board} is silent"),
             Kind::Lost => "some content cannot be read".into(),
-            Kind::Short => format!("{} with too few copies", counted(content.short.count, "pin")),
+            Kind::Short => "some content has too few copies".into(),
             Kind::Failed => format!("{} that no board can fetch", counted(content.failed.group.count, "pin")),
             Kind::Unfetched => match content.never_fetched.iter().map(|pins| pins.group.count).sum::<u64>() {
                 1 => "1 pin was never fetched".into(),
@@ -184,8 +194,8 @@ mod tests {
         assert_eq!(shown.len(), 2, "{shown:?}");
         assert!(
             shown[0].starts_with("attic is silent. Check its power")
-                && shown[1].contains("no reachable copy")
+                && shown[1].contains("cannot be read. Bring back")
         );
-        assert!(causes("witness", Some("cellar"))[2].starts_with("2 pins with too few copies. A board"));
+        assert!(causes("witness", Some("cellar"))[2].starts_with("Some content has too few copies. A board"));
     }
 }

@@ -57,6 +57,7 @@ pub use disk_jobs::DiskOrder;
 pub use offers::SourceChange;
 pub use saved::SavedMirroring;
 pub use settings::MirrorChange;
+pub use signing::LOSS_NOTE;
 pub(crate) use status::problems;
 pub use status::{MirrorList, MirrorStatus, SourceStatus};
 pub use update::{UpdateOutcome, UpdateReport};

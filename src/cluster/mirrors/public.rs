@@ -79,7 +79,7 @@ impl Update<'_> {
                 ContentRoot::Ipfs(root) | ContentRoot::Ipld(root) => return Ok((offered, root, path)),
             };
             // The cluster's own names may point to private content, so only the network is asked.
-            let target = self.service.network.public_node()?.look_up(&name, true).await?;
+            let target = self.service.network.public_node()?.look_up_uncached(&name).await?;
             let sequence = ipns::parse(&name).map(|key| ipns::sequence(&key, &target.record)).transpose()?;
             let next = ContentPath::parse(&target.value)
                 .map_err(|why| Error::invalid(format!("/ipns/{name} points to an invalid path: {why}")))?;
@@ -99,7 +99,7 @@ impl Update<'_> {
         let (service, public_node) = (self.service, self.service.network.public_node()?);
         check_marked(&service.network, self.id)?;
         let (mut offered, root, path) = self.resolve().await?;
-        // Without a connection, the record that we have may just be our own copy.
+        // Without a connection, the record can only be the one that we keep as a DHT server.
         offered.is_news = offered.record.is_empty()
             || offered.record != self.mirror.record
             || !public_node.host().connected().is_empty();

@@ -76,13 +76,13 @@ impl Publisher {
         let Some(entry) = mirror.index.filter(is_new) else { return Ok(()) };
         let cid = self.service.local.tree().node(entry)?.and_then(|node| node.cid());
         let Some(index) = self.service.stored_index(cid).await? else { return Ok(()) };
-        self.derived.insert(id, entry);
         let files = folders::build(index.entries(&self.service.blocks()?), None, &mut NoSink).await?;
         let version = SourceVersion { sequence: 0, files, index: index.content() };
         let root = root_block(&version).cid.to_string();
         if mirror.resolution.last().is_some_and(|last| last.value.contains(&root)) {
             self.serve(public_node, id, &version).await?;
         }
+        self.derived.insert(id, entry);
         Ok(())
     }
 

@@ -2,16 +2,21 @@
 
 use super::storage::{command, ATTEMPTS};
 use super::{https, MirrorService, MirrorStatus};
+use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
 use pinfold_peer::accounts::fingerprint;
+use pinfold_peer::network::policy::is_shared_with_all;
 use pinfold_peer::principal::Principal;
 use pinfold_public::ipns;
 use pinfold_public::names::canonical;
+use pinfold_state::tree::mirrors::{too_many, MAX_ROWS};
 use pinfold_state::tree::mirrors::{Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStep};
+use pinfold_state::tree::Node;
+use pinfold_state::tree::OpBatch;
 use pinfold_state::tree::{EntryId, FolderForm, Lookup as _, NodePath, Op, RestoreLookup, DERIVED_IDS};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -100,6 +105,9 @@ impl MirrorService {
         let mut settings = MirrorSettings { interval: DEFAULT_INTERVAL, ..MirrorSettings::default() };
         let secret = change.apply(&mut settings).await?;
         change.public.then(|| self.network.public_delegate()).transpose()?;
+        if self.local.tree().mirroring()?.mirrors.len() >= MAX_ROWS {
+            return Err(too_many());
+        }
         self.files.view(by.clone()).make_folders(path, FolderForm::default()).await?;
         let (folder, tree) = (self.managed_folder(by, path).await?, self.local.tree());
         let id = folder.node.id;
@@ -202,12 +210,40 @@ impl MirrorService {
         self.mirror_status(folder.node.id)
     }
 
+    /// Files that the cluster had before the mirror have no mark. Those that it no longer shares get one.
+    #[boxed]
+    async fn keep_private(&self, id: EntryId) -> Result<()> {
+        let (local, mut batch) = (self.local.clone(), OpBatch::default());
+        let marking = move |node: Node| -> Result<Option<Op>> {
+            let pin = node.own_pin().map_or(Ok(None), |cid| local.find(&cid))?;
+            let Some(mut pin) = pin.filter(|pin| pin.mark().is_none() && !pin.has_open_claim()) else {
+                return Ok(None);
+            };
+            pin.set_mark(Some(false));
+            Ok((!is_shared_with_all(&pin, &local.tree())?).then(|| Op::Keep(pin.encode())))
+        };
+        let mut ops = runtime::unblocked(self.local.tree().walk(id).map(move |found| marking(found?.1)));
+        while let Some(op) = ops.try_next().await? {
+            batch.push(op);
+            if batch.is_full() {
+                self.commit(batch.take()).await?;
+            }
+        }
+        let rest = batch.take();
+        if rest.is_empty() {
+            Ok(())
+        } else {
+            self.commit(rest).await
+        }
+    }
+
     /// Turns a mirror into an ordinary folder with the version that it shows.
     #[boxed]
     pub async fn detach(&self, by: &Principal, path: &TreePath) -> Result<()> {
         let folder = self.managed_folder(by, path).await?;
         let id = folder.node.id;
         self.finish_plan(id).await?;
+        self.keep_private(id).await?;
         self.commit(
             [
                 vec![Op::Mirror(MirrorStep::Detach(id)), Op::ExpectPrivate],

@@ -3,7 +3,6 @@
 use crate::compat;
 use crate::{link_to_pin, FileService};
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
-use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types;
 use pinfold_net::Key;
@@ -66,7 +65,7 @@ impl FileService {
 
     /// The open link to a pin with this id.
     pub(crate) fn linked(&self, id: u64) -> Result<Option<ShareLink>> {
-        let now = Timestamp::now();
+        let now = self.local.accounts().clock.now();
         // Check the list first, so that a link that is converted concurrently is then found in the tree.
         let listed = compat::links::find(&self.local, id)?;
         let entry = self

@@ -38,7 +38,7 @@ impl FileService {
     /// Whether a link is still valid. Besides expiring, it ends with the token that created it, and an upload
     /// link ends when its author loses write access.
     pub(crate) fn is_open(&self, link: &Entry) -> Result<bool> {
-        let is_in_time = link.expires.is_some_and(|end| now() < end);
+        let is_in_time = link.expires.is_some_and(|end| self.local.accounts().clock.now().unix_nanos() < end);
         let Some(terms) = link.terms.link.as_ref().filter(|_| is_in_time) else { return Ok(is_in_time) };
         let roster = self.local.accounts().roster()?;
         let has_token = terms

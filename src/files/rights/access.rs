@@ -13,6 +13,7 @@ use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::FolderAccess;
 use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_peer::principal::Principal;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, RestoreLookup as _, Viewer,
     DERIVED_IDS, REMOVED, ROOT,
@@ -162,7 +163,8 @@ impl Files {
     }
 
     pub(crate) fn check_removable(&self, what: &NodePath) -> Result<()> {
-        self.check_write(what).and(self.check_owner(what))?;
+        self.tree.mirroring()?.check_outside(what)?;
+        self.check_owner(what)?;
         if what.node.as_folder().is_some_and(|folder| folder.quota.is_some()) {
             self.principal.check_admin("move, replace or remove a folder that has a quota")?;
         }

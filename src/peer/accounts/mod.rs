@@ -14,6 +14,7 @@
 //! It must never log a secret, or admit anyone whose secret is missing.
 
 pub mod authority;
+mod expiry_clock;
 mod failures;
 pub mod tokens;
 mod vault;
@@ -35,6 +36,7 @@ pub struct Accounts {
     pub vault: Vault,
     pub failures: LoginFailures,
     pub usage: tokens::TokenUsage,
+    pub clock: expiry_clock::ExpiryClock,
     state: Arc<dyn StateStore>,
     /// The roster's row as last read, and its decoded form.
     decoded: Mutex<(Option<Vec<u8>>, Arc<Roster>)>,
@@ -42,8 +44,8 @@ pub struct Accounts {
 
 impl Accounts {
     pub fn open(folder: &Path, state: Arc<dyn StateStore>) -> Result<Accounts> {
-        let (failures, usage, decoded) = Default::default();
-        Ok(Accounts { vault: Vault::open(folder)?, failures, usage, state, decoded })
+        let (failures, usage, clock, decoded) = Default::default();
+        Ok(Accounts { vault: Vault::open(folder)?, failures, usage, clock, state, decoded })
     }
 
     #[cfg(any(test, feature = "testing"))]

@@ -39,7 +39,7 @@ impl Accounts {
     /// The token whose [`hash`] has this fingerprint, if it is valid now.
     pub fn token(&self, secret: &Fingerprint) -> Result<Token> {
         let roster = self.roster()?;
-        let now = Timestamp::now();
+        let now = self.clock.now();
         let token = roster.tokens.values().find(|token| token.secret == *secret);
         let token = token.ok_or_else(|| Error::unauthorized("unauthorized: invalid token"))?;
         match token.expires {

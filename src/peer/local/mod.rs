@@ -48,11 +48,12 @@ impl LocalPeer {
         Arc::new(LocalPeer { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings, workers })
     }
 
-    /// Starts answering the other peers.
-    pub fn start(self: &Arc<Self>) {
+    /// Starts answering the other peers, and comparing clocks with them.
+    pub fn start(self: &Arc<Self>) -> smol::Task<()> {
         let calls = self.rpc.answers(self.clone());
         clocks::answers(&calls);
         uptime::answers(&calls);
+        pinfold_base::runtime::spawn(time::follow_other_clocks(self.clone()))
     }
 
     pub fn workers(&self) -> &Workers {

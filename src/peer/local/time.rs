@@ -11,12 +11,18 @@ use super::clocks::MemberClock;
 use super::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
+use pinfold_base::runtime::Backoff;
 use pinfold_state::RaftRole;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// A clock that is off by more than this many seconds may not set expiries. Normal drift between
 /// synchronisations is smaller.
 const TOLERANCE: i64 = 600;
+/// The other boards may start later than this one, so the pauses between comparisons begin short.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The lower median, or zero for an empty list.
 fn median(mut clocks: Vec<i64>) -> i64 {
@@ -107,7 +113,15 @@ impl LocalPeer {
     #[boxed]
     pub async fn corrected_time(&self) -> Timestamp {
         let (offsets, _) = self.offsets(self.clocks_in_reach().await);
-        now_plus(correction(plausible(&offsets)))
+        let correction = correction(plausible(&offsets));
+        if offsets.len() > 1 {
+            self.accounts.clock.correct((correction > 0).then(|| now_plus(correction)));
+        }
+        if correction < 0 {
+            now_plus(correction)
+        } else {
+            self.accounts.clock.now()
+        }
     }
 
     /// The reachable members with wrong clocks, as (peer id, its time, the agreed time).
@@ -138,6 +152,16 @@ impl LocalPeer {
             ours.plain(),
             theirs.plain()
         )))
+    }
+}
+
+/// Tells a board with a slow clock what time it is, so that tokens and links expire there too.
+pub(super) async fn follow_other_clocks(local: Arc<LocalPeer>) {
+    let mut backoff = Backoff::new(FIRST_PAUSE, local.settings.state_sync_interval.max(FIRST_PAUSE));
+    loop {
+        runtime::sleep(backoff.pause()).await;
+        backoff.failed();
+        local.corrected_time().await;
     }
 }
 

@@ -65,7 +65,7 @@ pub(super) fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
 }
 
 /// Whether a pin is in use, and keeps nothing that is private or only in Removed. Mirrors have no say.
-fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
+pub fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
     let mirroring = tree.mirroring()?;
     let has_private = tree.any_user(&pin.cid, |node_path| {

@@ -265,7 +265,7 @@ struct StatusMerge {
     readings: Arc<Readings>,
     filter: StatusFilter,
     peers: Vec<PeerRows>,
-    /// The state in key order; `None` when only rows count (recover).
+    /// The state in key order; `None` when only rows count.
     pins: Option<PinWalk>,
     /// Whether it is an error when not a single peer can answer.
     requires_answer: bool,
@@ -515,7 +515,11 @@ impl PinService {
     ) -> Result<BoxStream<'static, Result<GlobalPinInfo>>> {
         let peers = self.rows(local, &STATUS, &filter).await;
         let reader = TableReader::new(self.local.state.clone(), Table::Pins);
-        let pins = Some(PinWalk { reader: Some(reader), ahead: VecDeque::new() });
+        // No peer sends rows for the first two, and nearly every pin has the third.
+        let needs_all = [TrackerStatus::Remote, TrackerStatus::ClusterError, TrackerStatus::Pinned]
+            .into_iter()
+            .any(|status| filter.matches(status));
+        let pins = needs_all.then(|| PinWalk { reader: Some(reader), ahead: VecDeque::new() });
         let items = run(self.merge(filter, peers, pins));
         if local {
             return Ok(items);

@@ -64,8 +64,12 @@ const MIRROR_URL: Flag = Flag::value(
     "URL",
     "poll the source's page address; asks for a token, or reads it from standard input",
 );
-const MIRROR_FINGERPRINT: Flag =
-    Flag::value("fingerprint", &[], "SHA256", "with --url: what `pinfold open` prints at the source");
+const MIRROR_FINGERPRINT: Flag = Flag::value(
+    "fingerprint",
+    &[],
+    "SHA256",
+    "with --url: the authority's, from `pinfold open` at the source",
+);
 const MIRROR_PUBLIC: Flag =
     Flag::switch("public", &[], "follow the name on the public network, and mark the mirror public");
 const MIRROR_EVERY: Flag = Flag::value("every", &[], "DURATION", "the time between polls; 15m at first");

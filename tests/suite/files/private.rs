@@ -74,8 +74,11 @@ fn a_private_folder_shows_at_no_door() {
         id(peer.json("POST", "/links?file=Ann/secret")),
         id(peer.json("GET", "/removed")["results"][0].take()),
     );
+    peer.does(&["mirror", "offer", "Ann"]);
+    peer.sync_with(&["--assign=Ann", &cluster.local("stick", &[("mine", "")])]);
     peer.put("common", "for all");
-    let reveals = |text: &str| text.contains("secret") || text.contains(&cid);
+    let reveals =
+        |text: &str| text.contains("secret") || text.contains("working data") || text.contains(&cid);
     assert!(!events.take_while(|line| !line.contains("\"path\":\"common\"")).any(|line| reveals(&line)));
 
     let (rest, proxy, script) = (peer.rest(), peer.proxy(), Login::named(peer, &["script"]));

@@ -388,6 +388,15 @@ fn an_impossible_clock_is_blamed_and_shortens_no_token() {
             [&brief, &token].map(|token| token.status(peer.rest(), "GET /version"))
         });
     }
+
+    // A date has no timer, like every duration after all boards have rebooted.
+    let soon = pinfold_base::clock::Timestamp::now().plus(std::time::Duration::from_secs(60));
+    cluster.peers[1].does(&["share", "ready", "--until", &soon.to_string()]);
+    let links = |peer: &Peer| peer.json("GET", "/links?consistency=strong").as_array().map(Vec::len);
+    assert_eq!(links(&cluster.peers[0]), Some(1));
+    cluster.peers[1].kill();
+    clock.pass(120);
+    assert_eq!(cluster.peers[0].json("GET", "/links"), serde_json::json!([]));
 }
 
 #[test]

@@ -162,6 +162,7 @@ fn a_mirror_disk_is_mounted_beside_the_backup_disk_and_never_gets_backups() {
     let (backups, stick) =
         (written_by_hand(&card), UsbDisk::with("mkdir pinfold-mirrors; chown -R 1234:1234 ."));
     let (backup_id, stick_id) = (card.plug(&backups), card.plug(&stick));
+    assert_eq!(card.act("backup_disk", &json!({ "id": stick_id, "erase": false }))["job"]["state"], "failed");
     assert_eq!(card.act("mirror_disk", &json!({ "id": backup_id }))["job"]["state"], "failed");
     card.act("backup_disk", &json!({ "id": backup_id, "erase": false }));
     let machine = card.act("mirror_disk", &json!({ "id": stick_id }));

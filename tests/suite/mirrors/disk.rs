@@ -58,6 +58,7 @@ fn only_its_source_changes_a_mirror_until_it_is_detached() {
     assert_eq!(boat.dav("PUT Charts/log", &[], "two").status, 403);
     boat.json("POST", &format!("/rewind/?to={before}"));
     assert_eq!(boat.names(""), ["Charts"]);
+    assert_eq!(boat.json("GET", "/files/?format=json&sort=name&limit=9")["entries"][0]["mirror"], true);
     boat.does(&["removed", "--restore", "Charts/gone"]);
     assert_eq!(boat.does(&["cat", "Charts (2)/gone"]), "soon");
     boat.does(&["keep", "Charts", "1d"]);
@@ -169,6 +170,9 @@ fn a_lost_file_costs_only_itself_and_is_mended_from_the_source() {
     harbour.put("Charts/log", "the second entry");
     harbour.put("Charts/new", "new");
     overwrite(&harbour.folder.join("ipfs"), b"the second entry");
+    assert!(harbour
+        .does(&["mirror", "sync", &sites.stick])
+        .contains("without 1 file that no board could read"));
     assert_eq!(
         [sites.trip(), boat.read("Charts/log"), boat.read("Charts/new")],
         ["updated", "the first entry", "new"]
@@ -260,4 +264,23 @@ fn a_full_disk_serves_both_directions_and_three_boards_keep_their_copies() {
     boat.does(&["ipfs", "gc"]);
     sites.assert_equal();
     assert_eq!(harbour.tree_of("Log"), boat.tree_of("Log"));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_mirror_that_is_larger_than_any_board_is_spread_over_them() {
+    let boat =
+        Cluster::with(3, |_, config| config["ipfs_connector"]["embedded"]["storage_max"] = "20MB".into());
+    let sites = Sites::of(Cluster::of(1), boat, &[("log", "one")]);
+    let (harbour, boat) = sites.boards();
+    boat.does(&["copies", "Charts", "1"]);
+    for seed in 0..12 {
+        harbour.put(&format!("Charts/{seed}"), noise(seed, 2_000_000));
+    }
+    // Boards report their free space late, so a trip may find its board full.
+    becomes("updated", || {
+        harbour.sync_with(&["--max-size=5MB", &sites.stick]);
+        boat.sync(&sites.stick)
+    });
+    sites.assert_equal();
 }

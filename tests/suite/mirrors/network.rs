@@ -175,3 +175,16 @@ fn a_folder_that_a_kubo_publishes_is_mirrored_by_its_domain() {
     board.refuses(&["mirror", "update", "Site"], "nobody on the public network");
     assert_eq!(board.names("Site").len(), 4);
 }
+
+#[test]
+fn detaching_a_mirror_publishes_nothing_and_hides_nothing() {
+    let sites = Sites::of(Cluster::of(1), boards(1, &json!({})), &[("a", "kept"), ("b", "removed")]);
+    let boat = sites.boards().1;
+    let stranger = Stranger::at(&boat.go_public("--all"));
+    let own = ["kept", "removed"].map(|name| boat.add_bytes(name, name, &[]));
+    sites.trip();
+    boat.does(&["rm", "removed"]);
+    boat.does(&["mirror", "detach", "--yes", "Charts"]);
+    let later = boat.put("poster", "a poster");
+    becomes([true, true, false], || [&later, &own[0], &own[1]].map(|cid| stranger.gets(cid)));
+}

@@ -32,6 +32,7 @@ pub use zones::ZoneMap;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use crate::unixfs::hash::{cid_of, RAW};
 use bytes::Bytes;
 use cid::Cid;
 use client::{SessionId, WaiterId, COMMON};
@@ -43,6 +44,7 @@ use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_net::Host;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// The protocol, as negotiated per stream.
@@ -211,7 +213,8 @@ impl Bitswap {
     async fn fetch_in(&self, session: SessionId, cid: Cid) -> Result<Bytes> {
         verify::supported(&cid)?;
         // The empty block does not arrive from Kubo.
-        let is_empty = cid.hash() == crate::unixfs::hash::cid_of(1, cid.codec(), &[]).hash();
+        static EMPTY: LazyLock<Cid> = LazyLock::new(|| cid_of(1, RAW, &[]));
+        let is_empty = cid.hash() == EMPTY.hash();
         if let Some(data) = verify::inline(&cid).or(is_empty.then(Bytes::new)) {
             return Ok(data);
         }

@@ -76,6 +76,11 @@ impl Graph {
         };
         if let Err(error) = loaded {
             log::warn!(target: "public", "building the list of public blocks again, because the saved one cannot be used: {error}");
+            if error.kind() == Kind::Io {
+                // The files stay until a new checkpoint replaces them, since the next start may be able to read them.
+                self.has_checkpoint = true;
+                return false;
+            }
         }
         self.remove_unused_files();
         self.has_checkpoint

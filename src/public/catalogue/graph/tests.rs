@@ -281,6 +281,11 @@ fn a_restart_reads_only_what_is_new_unless_the_checkpoint_is_unusable() {
     };
     assert_eq!(reads_after_restart(), [new]);
     assert_eq!(reads_after_restart(), []);
+    let (checkpoint, aside) = (folder.path().join("catalogue.checkpoint"), folder.path().join("aside"));
+    std::fs::rename(&checkpoint, &aside).and_then(|()| std::fs::create_dir(&checkpoint)).unwrap();
+    assert!(!Graph::new(RunFolder::open(folder.path()).unwrap(), Provide::Roots).load_checkpoint());
+    std::fs::remove_dir(&checkpoint).and_then(|()| std::fs::rename(&aside, &checkpoint)).unwrap();
+    assert_eq!(reads_after_restart(), [], "a failed read deletes nothing");
     std::fs::File::options()
         .write(true)
         .open(folder.path().join("catalogue.checkpoint"))

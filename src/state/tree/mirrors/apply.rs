@@ -51,9 +51,7 @@ impl TreeEditor<'_> {
             return refuse(changed());
         }
         if stored.is_none() && self.txn.rows(prefix, b"", MAX_ROWS)?.len() == MAX_ROWS {
-            return refuse(Error::too_large(format!(
-                "a cluster can have at most {MAX_ROWS} sources and as many mirrors: withdraw or detach one"
-            )));
+            return refuse(super::too_many());
         }
         Ok(())
     }

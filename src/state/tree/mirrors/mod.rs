@@ -27,10 +27,16 @@ const SUMMARY: &[u8] = b"mirrors/all";
 const SOURCE: &[u8] = b"mirrors/s";
 const MIRROR: &[u8] = b"mirrors/m";
 /// Most sources, and most mirrors.
-const MAX_ROWS: usize = 64;
+pub const MAX_ROWS: usize = 64;
 const MAX_ROW_BYTES: usize = 128 << 10;
 /// The name of the pins that keep indexes and incoming blocks.
 pub const WORKING_DATA: &str = "working data of mirrors";
+
+pub fn too_many() -> Error {
+    Error::too_large(format!(
+        "a cluster can have at most {MAX_ROWS} sources and as many mirrors: withdraw or detach one"
+    ))
+}
 
 /// What every change of the tree has to know.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

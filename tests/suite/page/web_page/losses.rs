@@ -146,7 +146,7 @@ fn a_lost_file_is_marked_and_its_warning_can_be_ended() {
     }
     browser.click("Delete for good: album/bad");
     browser.click("Delete");
-    browser.wait("!document.getElementById('attention').innerText.includes('no reachable copy')");
+    browser.wait("!document.getElementById('attention').innerText.includes('Some content cannot be read')");
     browser.wait("document.getElementById('lost').hidden && document.body.innerText.includes('1 pin was never fetched')");
 }
 
