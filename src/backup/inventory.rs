@@ -79,9 +79,9 @@ pub fn backups_for(folder: &Path, own_ids: &[String], open: FileOpener) -> Resul
             cluster,
             taken: manifest.map(|manifest| manifest.snapshot.taken),
             owner,
-            lacking: manifest
-                .filter(|manifest| manifest.content == ContentCoverage::Saved)
-                .map(|manifest| manifest.unavailable),
+            lacking: manifest.filter(|manifest| manifest.content == ContentCoverage::Saved).map(|manifest| {
+                manifest.unavailable.saturating_add(manifest.snapshot.is_during_restore().into())
+            }),
             has_everybody: manifest
                 .is_some_and(|manifest| manifest.snapshot.left_out.iter().all(|part| part.what != "private")),
             has_secrets: manifest.is_some_and(|manifest| manifest.sha256.contains_key(&BackupPart::Secrets)),

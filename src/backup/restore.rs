@@ -110,9 +110,8 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     let only = options.only.as_deref().map(TreePath::parse).transpose();
     let scope = RestoreScope::new(only.map_err(|error| Failure::argument("parsing --only", error))?);
     let permission = AccountPolicy::find(client, options, scope.is_everything())?;
-    if options.from != STANDARD_STREAM {
-        point_out_others(Path::new(&options.from))?;
-    }
+    let unfinished =
+        if options.from == STANDARD_STREAM { None } else { point_out_others(Path::new(&options.from))? };
     let is_older_board = older_boards::older(client, older_boards::MERGE).is_some();
     let mut restoring = Restorer {
         sender: PinSender::new(client, Progress::start(JobProgress::RESTORING, Unit::Bytes, 0)),
@@ -131,7 +130,9 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     let rules = TreeRules {
         dry_run: options.dry_run,
         unmark: !permission.restores_marks(),
-        no_accounts: options.no_accounts,
+        // Without its manifest, a backup has no usable accounts and may be of this very cluster.
+        no_accounts: options.no_accounts || saved.manifest.is_none() && restoring.scope.has_claims,
+        shared: Some(start::shared_in(&saved)),
         homes: std::mem::take(&mut restoring.scope.homes),
         ..start::origin_of(Some(&saved))
     };
@@ -145,6 +146,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     let sent = sender.finish();
     let mut report: RestoreReport =
         RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
+    report.missing.extend(unfinished.filter(|_| scope.is_everything()));
     report.add_pins(&saved, &scope, &findings, &sent)?;
     let mut merged = match is_older_board {
         true => saved.tree().map(|file| compat::restore::merge_tree(client, file, &rules)).transpose()?,
@@ -232,14 +234,26 @@ pub fn discard(client: &Client, out: &mut Output) -> Outcome {
 }
 
 /// A folder's newest backup may be of the cluster that has replaced the lost one, or of a run that failed.
-fn point_out_others(from: &Path) -> Outcome {
+/// Returns what the restore will lack if that backup was made in the middle of another restore.
+fn point_out_others(from: &Path) -> Outcome<Option<String>> {
+    for entry in std::fs::read_dir(from).into_iter().flatten().flatten() {
+        if entry.file_name().to_str().and_then(crate::manifest::unfinished_cluster).is_some() {
+            writeln!(
+                io::stderr(),
+                "{} is an unfinished backup; to restore that one, name it instead of the folder",
+                plain(&entry.path().to_string_lossy())
+            )?;
+        }
+    }
     // Reading the backup reports what is wrong with `from`.
     let newest = reading::locate(from).ok().filter(|(folder, _)| *folder == from).map(|(_, list)| list);
-    let Some(manifest) = newest.as_deref().and_then(Manifest::of_list) else { return Ok(()) };
+    let Some(manifest) = newest.as_deref().and_then(Manifest::of_list) else { return Ok(None) };
     let backups = inventory::backups_in(from, &manifest.snapshot)?;
     let own = backups.iter().filter(|backup| backup.owner == BackupOwner::Own);
     let best = most_complete(own).map(|number| from.join(BackupPart::List.name(number)));
     let better = best.filter(|best| Some(best) != newest.as_ref());
+    let unfinished = better.as_ref().filter(|_| manifest.snapshot.is_during_restore()).map(|list| format!(
+            "what an unfinished restore had not brought back before this backup: name {} instead of the folder", list.display()));
     let hints = [
         better.map(|list| format!("{} is older, but lacks less content", list.display())),
         inventory::describe_others(&inventory::lists_of_others(from, &backups)),
@@ -257,7 +271,7 @@ fn point_out_others(from: &Path) -> Outcome {
     for hint in hints.iter().flatten() {
         writeln!(io::stderr(), "{hint}; to restore that one, name it instead of the folder")?;
     }
-    Ok(())
+    Ok(unfinished)
 }
 
 impl BackupVisitor for Restorer<'_> {
@@ -271,6 +285,7 @@ impl BackupVisitor for Restorer<'_> {
         }
         self.scope.read(saved, self.permission.restores_links())?;
         self.start(Some(saved))?;
+        self.sender.options.switch("plain", self.scope.has_claims || saved.manifest.is_some());
         let (marks, requests) = (self.permission.restores_marks(), has_requests(saved));
         self.rules = RestoreRules { provisional: false, marks, requests, ..self.rules };
         Ok(())

@@ -32,7 +32,8 @@ pub struct KeptBackup {
     pub cluster: Option<String>,
     pub taken: Option<Timestamp>,
     pub owner: BackupOwner,
-    /// How many pins were unavailable when the backup was saved; `None` if it has no content at all.
+    /// How many pins were unavailable when the backup was saved, with one more for an unfinished restore;
+    /// `None` if it has no content at all.
     pub lacking: Option<u64>,
     /// Whether the backup's creator could see the private folders too.
     pub has_everybody: bool,

@@ -104,7 +104,8 @@ pub fn search_folder(top: &Path) -> FolderFindings {
     let mut search = Search {
         found: FolderFindings {
             is_complete: true,
-            has_mirrors: top.join(pinfold_backup::mirror_disk::TOP_FOLDER).exists(),
+            has_mirrors: pinfold_base::lookup::exists(&top.join(pinfold_backup::mirror_disk::TOP_FOLDER))
+                != Ok(false),
             ..FolderFindings::default()
         },
         waiting: VecDeque::from([top.to_owned()]),

@@ -43,16 +43,16 @@ pub fn offers(role: &DiskRole, board: &Board, devices: &[Device]) -> Vec<DiskOff
                 && other.chosen(&board.places, std::slice::from_ref(&disk.device)).is_some()
         };
         !ROLES.iter().any(is_chosen)
-            && (role.mount == BACKUP.mount || disk.findings.backups.is_empty() && usable_part(disk).is_some())
+            && if role.mount == BACKUP.mount {
+                !disk.findings.has_mirrors
+            } else {
+                disk.findings.count == 0 && disk.findings.is_complete && usable_part(disk).is_some()
+            }
     };
     disks::spare(board, devices)
         .into_iter()
         .filter(|disk| is_suitable(&disk.device) && !disk.device.ro && is_free(disk))
-        .map(|disk| {
-            let part =
-                usable_part(&disk).filter(|_| role.mount != BACKUP.mount || !disk.findings.has_mirrors);
-            DiskOffer { usable: part.and_then(|part| part.fstype.clone()), disk }
-        })
+        .map(|disk| DiskOffer { usable: usable_part(&disk).and_then(|part| part.fstype.clone()), disk })
         .collect()
 }
 
@@ -69,11 +69,6 @@ pub fn choose(board: &Board, id: u64, erase: bool, erase_backups: bool) -> Resul
         disk.check_erasing(erase_backups)?;
         programs::run(Command::new(places.script("format-backup-disk")).arg(&disk.device.path))?;
         disk = offered()?;
-    }
-    if disk.findings.has_mirrors {
-        return Err(Error::invalid(
-            "that disk carries mirrors to other sites, and backups hold the cluster's keys: use another disk",
-        ));
     }
     let part = usable_part(&disk).ok_or_else(|| {
         Error::invalid("that disk is not formatted as ext4, exFAT or FAT: erase it, or use another disk")

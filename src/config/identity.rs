@@ -14,7 +14,7 @@ use libp2p::identity::Keypair;
 use libp2p::PeerId;
 use pinfold_base::durable::write_new_private;
 use pinfold_base::error::{Context, Error, Result};
-use pinfold_base::lookup;
+use pinfold_base::{lookup, Kind};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -114,7 +114,18 @@ impl Identity {
     pub fn of_node(folder: &std::path::Path) -> Result<Keypair> {
         let folder = PeerFolder::new(folder);
         folder.create()?;
-        if !lookup::exists(&folder.identity_json())? {
+        let path = folder.identity_json();
+        // Unlike a peer's key, this one proves no membership. The file stays in case the disk recovers.
+        if lookup::exists(&path)?
+            && Identity::load(&folder, None, &Env::empty()).is_err_and(|error| error.kind() == Kind::Invalid)
+        {
+            log::error!(
+                "{} is damaged, so the node has a new id at each start: restore or delete that file",
+                path.display()
+            );
+            return Ok(Identity::generate()?.keypair);
+        }
+        if !lookup::exists(&path)? {
             Identity::generate()?.save_new(&folder)?;
         }
         Ok(Identity::load(&folder, None, &Env::empty())?.0.keypair)

@@ -79,10 +79,9 @@ use pinfold_peer::pins::PinService;
 use pinfold_peer::placement::PlacementService;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
-use pinfold_state::tree::ROOT;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, Lookup as _, MoveHistory, Node, NodePath, Op, OpBatch, Tree, TreeChange,
-    TreeWalk, Viewer, FIRST_ID,
+    TreeWalk, Viewer, FIRST_ID, ROOT,
 };
 use pinfold_state::{version, Command};
 use smol::Task;

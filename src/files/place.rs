@@ -6,10 +6,10 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{is_clutter, Name, TreePath};
-use pinfold_base::types::{RenamedPath, Shortfall};
+use pinfold_base::types::{FolderAccess, RenamedPath, Shortfall};
 use pinfold_state::tree::{
-    AddedClaim, Claim, Entry, EntryId, EntrySetting, ExpectedEntry, Lookup, Node, NodePath, Op, OpBatch,
-    ReplicationFactors, ROOT,
+    opens_wider, AddedClaim, Claim, Entry, EntryId, EntrySetting, ExpectedEntry, Lookup, Node, NodePath, Op,
+    OpBatch, ReplicationFactors, Viewer, ROOT,
 };
 use std::collections::HashMap;
 
@@ -54,6 +54,10 @@ pub struct PlacedEntry {
     pub remnant: Option<EntryId>,
     /// The source of a move that must leave a remnant.
     pub(super) leaves: Option<Box<NodePath>>,
+    /// An entry that a move takes out of the common folders.
+    pub(super) hidden: Option<Node>,
+    /// A folder that a move shows to more people, and its permissions then.
+    pub(super) opened: Option<Box<(NodePath, Option<FolderAccess>)>>,
 }
 
 pub(super) struct IncomingEntry {
@@ -131,6 +135,17 @@ impl Files {
             let (mut ops, mut placed) = self.plan(incoming, target, None)?;
             if placed.entry.id == incoming.entry.id {
                 Box::pin(self.check_incoming_quota(incoming, target)).await?;
+            }
+            if let Some((from, to)) = placed.opened.take().as_deref() {
+                self.check_inner_rights(from, to.as_ref()).await?;
+            }
+            if let Some(hidden) = placed.hidden.take() {
+                self.end_marks(&hidden).await?;
+                // The other files of its pin need pins of their own to stay public.
+                ops.extend(
+                    (hidden.is_bundled() && self.service.network.may_share_everything())
+                        .then_some(Op::Review),
+                );
             }
             if let Some(from) = placed.leaves.take() {
                 if remnant.is_none() {
@@ -243,9 +258,12 @@ impl Files {
             ops.push(self.removal(&old.node, true));
             is_private |= old.access().is_some() && entry.is_folder();
             settings = inherit(&mut entry, &old.node, incoming);
+            if incoming.is_upload {
+                self.inherit_private_mark(&mut entry, &old.node)?;
+            }
         }
         let from = if incoming.is_new { None } else { self.tree.path_to(entry.id)? };
-        let mut leaves = None;
+        let (mut leaves, mut hidden, mut opened) = (None, None, None);
         if let Some(from) = from {
             if !existed
                 && target.taken != OnConflict::Replace
@@ -255,6 +273,11 @@ impl Files {
             }
             let to = conditions(&from.node, &folder, &settings);
             leaves = self.judge_move(&from, &to)?.then(|| Box::new(from.clone()));
+            let was_common = from.area() == ROOT && Viewer::Other.sees(from.access());
+            hidden = (was_common && !Viewer::Other.sees(to.access)).then(|| from.node.clone());
+            let is_opened =
+                from.area() == ROOT && from.node.is_folder() && opens_wider(from.access(), to.access);
+            opened = is_opened.then(|| Box::new((from.clone(), to.access.cloned())));
         }
         entry.name.clone_from(&name.text);
         ops.push(if incoming.is_new {
@@ -274,7 +297,7 @@ impl Files {
                 });
             }
         }
-        Ok((ops, PlacedEntry { path, entry, existed, leaves, ..PlacedEntry::default() }))
+        Ok((ops, PlacedEntry { path, entry, existed, leaves, hidden, opened, ..PlacedEntry::default() }))
     }
 
     /// Moves the contents of a staged folder into an existing one. Returns the entries that were renamed.

@@ -93,7 +93,7 @@ impl Files {
             };
             ops.extend(folder.as_ref().and_then(Files::making_ordinary));
         }
-        let was_public = is_hidden && what.node.folder == ROOT && Box::pin(self.end_marks(what)).await?;
+        let was_public = is_hidden && what.node.folder == ROOT && self.end_marks(&what.node).await?;
         notes.extend(
             was_public.then(|| "anything that was marked public in it is no longer public".to_owned()),
         );
@@ -152,7 +152,7 @@ impl Files {
             if let Some(access) = &mut access.as_mut().filter(|_| name.starts_with(FolderAccess::TOKEN)) {
                 access.users.insert(name.to_owned(), AccessLevel::Write);
             }
-            Box::pin(self.end_marks(&folder)).await?;
+            self.end_marks(&folder.node).await?;
             let mut ops = Vec::from_iter(self.noting_access(&folder, access.as_ref())?);
             ops.push(Op::Set(folder.node.id, EntrySetting::Access(access)));
             self.commit(ops).await?;

@@ -58,6 +58,11 @@ impl Principal {
         })
     }
 
+    /// Tells the programs apart that ask for pins: each token is one, and so is each user without a token.
+    pub fn client(&self) -> u16 {
+        self.author.token.map_or(self.actor() as u16, |token| u16::from_be_bytes([token[0], token[1]]))
+    }
+
     /// A number that is the same for all requests of one user, or of one token that has no user or is limited
     /// to a folder.
     pub fn actor(&self) -> u64 {

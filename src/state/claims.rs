@@ -213,6 +213,9 @@ impl Claims {
         }
         self.shares.requests.take_if(|_| self.record.requests.is_empty());
         self.record.only_requested = self.shares.pin.is_none();
+        if self.shares.files.is_none() {
+            tree::deleted_files::forget(txn, &cid)?;
+        }
         if self.is_direct_later && self.shares.requests.or(self.shares.files).is_none() {
             self.record.mode = PinMode::Direct;
         }

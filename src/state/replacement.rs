@@ -163,6 +163,11 @@ impl Pin {
                 expiries.into_iter().flatten().max().map_or(Timestamp::ZERO, Timestamp::from_secs);
             self.only_requested = false;
             self.drop_replacement_keys();
+        } else if !self.expire_at.is_zero() {
+            let latest = self.replacements().try_fold(self.expire_at, |latest, claim| {
+                Some(latest.max(Timestamp::from_secs(claim.expires?)))
+            });
+            self.expire_at = latest.unwrap_or(Timestamp::ZERO);
         }
         self.requests.retain(|request| request.successor().is_none());
         self

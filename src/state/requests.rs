@@ -5,7 +5,7 @@
 //! them, because the owner's decision takes precedence.
 //!
 //! A client that retries after a lost response must not leave an orphaned request behind. So a request with
-//! the same name and metadata within [`REPEATED_WITHIN`] counts as the same request.
+//! the same client, name and metadata within [`REPEATED_WITHIN`] counts as the same request.
 //!
 //! Each version of a name ([`RequestChange::Replace`]) is also a request: the current one, and the earlier
 //! ones until they are ended.
@@ -65,10 +65,16 @@ impl PinRequest {
         !self.replaced.is_zero()
     }
 
-    /// Whether `other` is a retry of this request.
-    pub fn is_repeated_by(&self, other: &PinRequest) -> bool {
+    /// An id whose low bits stand for the client that asks.
+    pub fn id_for(client: u16, random: u64) -> u64 {
+        (random >> u16::BITS).max(1) << u16::BITS | u64::from(client)
+    }
+
+    /// Whether `other` is a retry of this request, in a cluster that `knows_clients` or not.
+    pub fn is_repeated_by(&self, other: &PinRequest, knows_clients: bool) -> bool {
+        let is_same_client = !knows_clients || self.id as u16 == other.id as u16;
         let apart = self.created.unix_nanos().abs_diff(other.created.unix_nanos());
-        apart <= REPEATED_WITHIN && self.is_alike(other) && !self.is_replaced()
+        apart <= REPEATED_WITHIN && is_same_client && self.is_alike(other) && !self.is_replaced()
     }
 
     #[must_use]
@@ -345,7 +351,7 @@ pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
     let share = ClaimShare { copies: new.factors(), public: None };
     let holders = new.allocations.clone();
     let claims = Claims::load(txn, &new.cid)?;
-    let has_claims = txn.has_claims()?;
+    let (has_claims, knows_clients) = (txn.has_claims()?, txn.speaks(version::ENDING_MARKS)?);
     let pin = match txn.pin(&new.cid)? {
         None => Pin { only_requested: true, ..new },
         Some(mut pin) => {
@@ -356,7 +362,7 @@ pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
                 }
             }
             for request in new.requests {
-                if !pin.requests.iter().any(|known| known.is_repeated_by(&request)) {
+                if !pin.requests.iter().any(|known| known.is_repeated_by(&request, knows_clients)) {
                     pin.requests.push(request);
                 }
             }

@@ -89,6 +89,18 @@ impl Topology {
     }
 }
 
+/// A recovered board is the only voter, and would otherwise hand its vote to the first board that joins.
+pub(crate) fn let_vote(txn: &mut Transaction, peer: &PeerId) -> Result<()> {
+    let mut topology = decode(txn.get(Table::Meta, KEY)?)?;
+    let Some(place) = topology.places.get_mut(&PlaceOf::Board(peer.to_bytes())).filter(|place| place.no_vote)
+    else {
+        return Ok(());
+    };
+    place.no_vote = false;
+    topology.places.retain(|_, place| *place != BoardPlace::default());
+    txn.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_13, &topology)))
+}
+
 fn decode(row: Option<Vec<u8>>) -> Result<Topology> {
     let Some(row) = row else { return Ok(Topology::default()) };
     record::decode(FORMAT_13, &row).map_err(|fault| fault.into_error("the zones", Kind::Corrupt))

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 22;
+pub const SPOKEN: u16 = 23;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -94,9 +94,13 @@ pub const KUBO_IMPORT: u16 = 21;
 /// From this version on there are sources and mirrors.
 pub const MIRRORS: u16 = 22;
 
+/// From this version on, hiding an entry ends every kind of public mark on it, a restriction reaches all that
+/// came from its folder, pins record that they hold deleted files, and only its client can repeat a request.
+pub const ENDING_MARKS: u16 = 23;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 22] = [
+const RELEASES: [((u64, u64), u16); 23] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -119,6 +123,7 @@ const RELEASES: [((u64, u64), u16); 22] = [
     ((0, 25), HIDDEN_CLAIMS),
     ((0, 26), HIDDEN_FILES),
     ((0, 27), MIRRORS),
+    ((0, 28), ENDING_MARKS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -265,8 +270,9 @@ mod tests {
             ("0.25.0", 20),
             ("0.26.0", 21),
             ("0.27.0", 22),
-            ("0.99.0+git", 22),
-            ("7.0.0", 22),
+            ("0.28.0", 23),
+            ("0.99.0+git", 23),
+            ("7.0.0", 23),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -184,6 +184,11 @@ impl Inner {
 }
 
 impl Tracker {
+    /// Whether this peer's record allows that it once had all of a pin. Blocking.
+    pub fn may_have_had(&self, key: &[u8]) -> Result<bool> {
+        Ok(self.inner.record(key)?.is_some_and(|record| record.may_have_had()))
+    }
+
     /// Whether the last failed attempt at a pin has had its whole `pin_timeout`, or was not the first.
     pub fn has_tried_fully(&self, key: &[u8]) -> Result<bool> {
         let record = self.inner.record(key)?.filter(TrackerRecord::has_never_arrived);

@@ -485,6 +485,10 @@ impl Inner {
     /// Adopts a pin that IPFS already has but this peer has no record of, if it is allocated here. Returns
     /// whether it did. Running jobs are left to finish.
     pub(super) fn adopt(&self, key: &[u8], mode: PinMode) -> Result<bool> {
+        // A job finds out whether this pin is among the damaged ones.
+        if self.ipfs.embedded().is_some_and(|node| node.lost_blocks() > 0) {
+            return Ok(false);
+        }
         let state = match mode {
             PinMode::Recursive => IpfsPin::Recursive,
             PinMode::Direct => IpfsPin::Direct,

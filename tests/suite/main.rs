@@ -12,9 +12,11 @@ mod support;
 
 mod access {
     mod budget_shares;
+    mod later_restrictions;
     pub(crate) mod linking;
     mod links;
     mod model;
+    mod replaced_folders;
     mod revoking;
     mod roles;
     mod stopped_rewinds;
@@ -78,6 +80,7 @@ mod faults {
     mod bad_input;
     mod bad_ipfs;
     mod corruption;
+    mod double_faults;
     mod external_disk;
     mod failing_disk;
     mod failover;
@@ -156,6 +159,7 @@ mod pins {
     mod pin_life;
     mod replacement_search;
     mod replacing;
+    mod replacing_beside_others;
     mod resumed_uploads;
     mod search;
     mod three_states;
@@ -169,6 +173,7 @@ mod public {
     mod catalogue;
     mod codecs;
     mod connections;
+    mod ended_marks;
     mod faults;
     mod gateway;
     mod internet;
@@ -213,6 +218,7 @@ mod backups {
     mod restore_accounts;
     mod restore_claims;
     mod restore_damage;
+    mod restore_later_changes;
     mod restore_merge;
     mod restore_places;
     mod restore_race;

@@ -1,8 +1,7 @@
 //! `/links`: creating and revoking share links.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
-use crate::http::memory;
-use crate::http::Response;
+use crate::http::{memory, Response};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::content::ContentPath;
@@ -51,11 +50,11 @@ impl NewLink {
         Ok(NewLink { file, follow: switch(call, "follow")?, path, name, life, ..NewLink::default() })
     }
 
-    fn life(&self) -> Result<Duration> {
+    fn life(&self, now: Timestamp) -> Result<Duration> {
         match (&self.life, self.until) {
             (None, None) => Ok(DEFAULT_LIFETIME),
             (Some(life), None) => duration(life).context("for"),
-            (None, Some(until)) => u64::try_from(until.secs.saturating_sub(Timestamp::now().secs))
+            (None, Some(until)) => u64::try_from(until.secs.saturating_sub(now.secs))
                 .map(Duration::from_secs)
                 .map_err(|_| Error::invalid(format!("{until} has passed: choose a later end"))),
             (Some(_), Some(_)) => Err(Error::invalid("for and until cannot be combined: choose one")),
@@ -72,8 +71,8 @@ impl Rest {
         let new = NewLink::of(&mut call).await?;
         let password = new.password.as_deref().map(login::password).transpose()?;
         let options = LinkOptions {
-            life: new.life()?,
-            ends_on_date: new.until.is_some(),
+            life: new.life(self.cluster.local().accounts().clock.now())?,
+            until: new.until,
             follow: new.follow,
             has_password: password.is_some(),
             upload: new.upload,

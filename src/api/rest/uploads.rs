@@ -126,7 +126,10 @@ impl Rest {
             }
             Err(error) => return Err(error),
         };
-        let id = self.uploads.begin(slot, Upload::new(length, streamed, import), added)?;
+        let mut upload = Upload::new(length, streamed, import);
+        upload.is_bare = !is_form;
+        let id = self.uploads.begin(slot, upload, added)?;
+        self.uploads.find(&id)?.confirm().await?;
         let mut response = no_content();
         *response.status_mut() = StatusCode::CREATED;
         // Relative, so that it also works behind a proxy that adds a path prefix.
@@ -148,6 +151,7 @@ impl Rest {
             false => 0,
         };
         let taken = upload.take(from, announced, call.body).await?;
+        upload.confirm().await?;
         let mut response = match taken {
             ChunkOutcome::Whole => no_content(),
             ChunkOutcome::Elsewhere => self.conflict(format!(
@@ -166,6 +170,7 @@ impl Rest {
     async fn upload_offset(&self, id: &str) -> Result<Response> {
         let upload = self.uploads.find(id)?;
         upload.settle().await;
+        upload.confirm().await?;
         let mut response = Response::new(empty());
         let headers = response.headers_mut();
         headers.insert(UPLOAD_OFFSET, upload.offset().into());

@@ -7,12 +7,14 @@ use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
+use pinfold_base::types::FolderAccess;
 use pinfold_cluster::backup::{ExtraLine, InterimPin, StoredPart};
 use pinfold_files::SavedFingerprints;
 use pinfold_ipfs::unixfs::hash::inline_content;
-use pinfold_state::tree::{content_fingerprint, EntryId, StoredCid, DERIVED_IDS};
+use pinfold_state::tree::{content_fingerprint, Claim, EntryId, StoredCid, DERIVED_IDS};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
 
 /// Most fingerprints in one line of a request.
 const FINGERPRINTS_PER_LINE: usize = 2_000;
@@ -35,6 +37,8 @@ pub struct RestoreScope {
     pub expired: u64,
     /// Whether any name has older versions.
     pub has_versions: bool,
+    /// Whether the list is from 0.12 or later, and so tells plain pins from those of files.
+    pub has_claims: bool,
     /// The owner and creation time of each private folder.
     pub homes: Vec<(String, i64)>,
     /// Set if the wanted path is only in the backup's Removed.
@@ -55,6 +59,8 @@ pub struct RemovedMatch {
     /// The item of Removed that it is, or is in.
     item: EntryId,
     pub is_restricted: bool,
+    /// The permissions that its top-level folder has got since it was removed.
+    pub later_access: Option<FolderAccess>,
     /// The items that were removed from this folder before it. A mounted drive removes a folder file by file.
     pub earlier: HashSet<EntryId>,
 }
@@ -63,11 +69,24 @@ impl RemovedMatch {
     /// `None` if the path is in the backup's tree, or nowhere.
     fn find(saved: &SavedBackup, wanted: &TreePath) -> Result<Option<RemovedMatch>> {
         let mut earlier = HashSet::new();
+        // The restricted folders by id, and the one with the wanted name for what has lost its folder.
+        let (mut restricted, mut by_name, mut later) =
+            (HashMap::<EntryId, Rc<FolderAccess>>::new(), None, None);
         let (mut found, mut is_restricted, mut is_remnant) = (None, false, false);
         for located in saved.tree().into_iter().flat_map(records) {
             let LocatedRecord { record, path, is_removed, top } = located?;
             if let Some(origin) = &record.entry.origin {
-                (is_restricted, is_remnant) = (origin.access.is_some(), record.remnant.is_some());
+                later = restricted.get(&origin.folder).or(by_name.as_ref()).cloned();
+                (is_restricted, is_remnant) =
+                    (origin.access.is_some() || later.is_some(), record.remnant.is_some());
+            } else if !is_removed && record.entry.is_folder() {
+                let access =
+                    record.entry.access().cloned().map(Rc::new).or_else(|| restricted.get(&top).cloned());
+                if record.entry.id == top && TreePath::parse(&path).is_ok_and(|path| wanted.is_within(&path))
+                {
+                    by_name.clone_from(&access);
+                }
+                restricted.extend(access.map(|access| (record.entry.id, access)));
             }
             let is_inside =
                 TreePath::parse(&path).is_ok_and(|path| path.is_within(wanted) && !wanted.is_within(&path));
@@ -87,6 +106,7 @@ impl RemovedMatch {
                     id: record.entry.id,
                     item: top,
                     is_restricted,
+                    later_access: later.as_deref().cloned(),
                     earlier: HashSet::new(),
                 });
             }
@@ -161,19 +181,24 @@ impl RestoreScope {
     }
 
     fn read_tree(&mut self, saved: &SavedBackup) -> Result<()> {
-        let mut needed_whole = HashSet::new();
+        let (mut needed_whole, mut restricted) = (HashSet::new(), HashSet::new());
         let (mut is_found, mut open_folder) = (false, None);
         for located in saved.tree().into_iter().flat_map(records) {
             let located = located?;
             let entry = &located.record.entry;
+            self.has_claims |= located.record.claim != Claim::Unrecorded;
             let owner =
                 entry.access().and_then(|access| access.owner.clone()).filter(|_| entry.id >= DERIVED_IDS);
             self.homes.extend(owner.map(|owner| (owner, entry.created)));
             if entry.id == located.top {
                 let is_open = entry.access().is_none()
-                    && entry.origin.as_ref().is_none_or(|origin| origin.access.is_none());
+                    && entry
+                        .origin
+                        .as_ref()
+                        .is_none_or(|origin| origin.access.is_none() && !restricted.contains(&origin.folder));
                 open_folder = is_open.then(|| entry.origin.as_ref().map_or(entry.id, |origin| origin.folder));
             }
+            restricted.extend((open_folder.is_none() && entry.is_folder()).then_some(entry.id));
             // An entry that is not wanted may share its pin with one that is.
             for cid in
                 entry.cid().filter(|_| entry.size > 0).into_iter().chain(entry.preview.map(|cid| cid.0))

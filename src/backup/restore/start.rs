@@ -28,6 +28,14 @@ pub(super) fn origin_of(saved: Option<&SavedBackup>) -> TreeRules {
     TreeRules { cluster, ancestors, ..TreeRules::default() }
 }
 
+/// See [`TreeRules::shared`].
+pub(super) fn shared_in(saved: &SavedBackup) -> Vec<u64> {
+    let Some(sharing) = saved.manifest.as_ref().map(|manifest| &manifest.snapshot.sharing) else {
+        return Vec::new();
+    };
+    sharing.public.iter().map(|entry| entry.id).chain(sharing.links.iter().map(|link| link.id)).collect()
+}
+
 impl Restorer<'_> {
     /// Does nothing the second time, or with a board before 0.25.
     pub(super) fn start(&mut self, saved: Option<&SavedBackup>) -> Outcome {

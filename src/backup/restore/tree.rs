@@ -12,7 +12,7 @@ use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::{job, older_boards, Client};
 use pinfold_cluster::backup::FinishReport;
 use pinfold_files::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
-use pinfold_state::tree::{Entry, RestoreId};
+use pinfold_state::tree::{narrowed, Entry, RestoreId};
 use serde::Serialize;
 
 pub fn line(value: &impl Serialize) -> Result<Vec<u8>> {
@@ -28,11 +28,16 @@ pub fn merge(
 ) -> Outcome<Option<TreeReport>> {
     let Some(file) = saved.tree() else { return Ok(None) };
     let entries = records(file).filter_map(|located| {
-        let located = match located {
+        let mut located = match located {
             Ok(located) => located,
             Err(error) => return Some(Err(error)),
         };
         let role = Some(scope.role(&located)).filter(|role| *role != Relevance::Unwanted)?;
+        // Its folder, which would narrow its permissions, is not restored.
+        if let Some((origin, removed)) = located.record.entry.origin.as_mut().zip(scope.removed.as_ref()) {
+            let later = removed.later_access.as_ref();
+            origin.access = origin.access.take().map_or(later.cloned(), |then| narrowed(Some(then), later));
+        }
         let content = content_of(&located.record.entry);
         Some(line(&SavedEntry { record: located.record, content, is_ancestor: role == Relevance::Ancestor }))
     });

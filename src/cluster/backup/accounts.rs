@@ -101,7 +101,7 @@ impl BackupService {
         }
         self.mirrors.restore(secrets, *is_own, &mut report).await?;
         // Last, because a restore that is repeated needs --accounts once there are users.
-        self.restore_roster(secrets, &mut report).await?;
+        self.restore_roster(secrets, *is_own, &mut report).await?;
         Ok(report)
     }
 
@@ -256,7 +256,12 @@ impl BackupService {
         }
     }
 
-    async fn restore_roster(&self, secrets: &SavedSecrets, report: &mut AccountsReport) -> Result<()> {
+    async fn restore_roster(
+        &self,
+        secrets: &SavedSecrets,
+        is_own: bool,
+        report: &mut AccountsReport,
+    ) -> Result<()> {
         let here = self.local.accounts().roster()?;
         let mut new = Roster { sign_outs: secrets.roster.sign_outs.clone(), ..Roster::default() };
         new.rights = Rights {
@@ -285,7 +290,22 @@ impl BackupService {
         }
         for (key, token) in &secrets.roster.tokens {
             let what = format!("the token {:?}", token.name);
+            let owner =
+                token.user.as_ref().map(|(user, _)| user).filter(|user| here.users.contains_key(*user));
+            let created = |roster: &Roster| Some(roster.users.get(owner?)?.created);
+            let is_limited =
+                |roster: &Roster| owner.is_some_and(|user| roster.rights.roles.contains_key(user));
             match here.tokens.get(key) {
+                None if is_own && created(&here) != created(&secrets.roster) => {
+                    report.notes.push(format!(
+                        "{what} is not restored, because its user's name now belongs to a new user"
+                    ));
+                }
+                None if is_limited(&secrets.roster) && !is_limited(&here) => {
+                    report
+                        .notes
+                        .push(format!("{what} is not restored, because its user has more rights here"));
+                }
                 None if report.lacks(&what) => _ = new.tokens.insert(key.clone(), token.clone()),
                 Some(known) if known.secret != token.secret => {
                     report.notes.push(format!(

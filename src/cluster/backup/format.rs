@@ -31,6 +31,15 @@ pub fn check_format(format: u32) -> Result<()> {
     )))
 }
 
+impl SnapshotInfo {
+    pub(super) const UNFINISHED_RESTORE: &str = "unfinished_restore";
+
+    /// Whether the cluster lacked files that an older backup has.
+    pub fn is_during_restore(&self) -> bool {
+        self.left_out.iter().any(|part| part.what == Self::UNFINISHED_RESTORE)
+    }
+}
+
 /// The first line of the answer to `GET /backup`. The pin list follows, then the [`ExtraLine`]s.
 #[derive(Serialize, Deserialize)]
 pub struct BackupHeader {

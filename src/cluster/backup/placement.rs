@@ -74,7 +74,8 @@ impl RestorePlacement {
         holders.retain(|holder| candidates.iter().any(|candidate| candidate.peer == *holder));
         if holders.is_empty() && !pin.is_everywhere() {
             return Err(Error::unavailable(
-                "the boards that hold it are off or full: start one or make room, then restore again",
+                "the boards that hold it are off or full: start one, make room, or wait until others have \
+                 taken over, then restore again",
             ));
         }
         let is_short =

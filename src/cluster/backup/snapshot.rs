@@ -18,7 +18,7 @@ use pinfold_state::public::{FollowedNames, PublicSettings};
 use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::mirrors::MirrorNetwork;
-use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer, LINKED};
+use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid, Tree, Viewer, LINKED};
 use pinfold_state::{AlertSecret, ClusterName, SharedAddress};
 use smol::lock::Semaphore;
 use std::sync::Arc;
@@ -93,6 +93,10 @@ impl BackupService {
             snapshot.sharing = sharing(tree)?;
         } else {
             snapshot.left_out.push(LeftOut::new("private", PRIVATE));
+        }
+        if !tree.restores()?.is_empty() {
+            let text = "whatever an unfinished restore had not brought back";
+            snapshot.left_out.push(LeftOut::new(SnapshotInfo::UNFINISHED_RESTORE, text));
         }
         if !with_secrets {
             snapshot.left_out.push(LeftOut::new("secrets", SECRETS));

@@ -6,7 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `index`, `folders`, `signing` | a version: its index, its UnixFS blocks, and its record |
-//! | `offers`, `versions`, `delta` | a source: managing it, making a version, sending it |
+//! | `offers`, `versions`, `relay`, `delta` | a source: managing it, making a version, sending it |
 //! | `settings`, `update` | a mirror: managing it, and the steps of an update |
 //! | `holdings`, `survey`, `intake`, `planning` | those steps: what it has, what it lacks, storing blocks, staging changes |
 //! | `https`, `public`, `foreign`, `disk_jobs` | the carriers; an index for any UnixFS folder |
@@ -28,6 +28,7 @@ mod offers;
 mod planning;
 mod public;
 mod publisher;
+mod relay;
 mod saved;
 mod settings;
 mod signing;

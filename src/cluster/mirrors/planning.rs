@@ -11,8 +11,10 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_base::runtime::boxed;
+use pinfold_base::types::PublicScope;
 use pinfold_files::new_id;
 use pinfold_ipfs::car;
+use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_state::codec::cut;
 use pinfold_state::tree::mirrors::{PlanAction, SkippedEntries};
@@ -234,8 +236,10 @@ impl<'a> Planner<'a> {
         // The pins of private files have no names.
         pin.name = self.folder.access().map_or_else(|| raw::shown(name), |_| String::new());
         let existing = self.service.local.find(&file)?;
-        // A source must not change the mark of content that the cluster has for other reasons.
-        pin.set_mark(existing.is_none().then_some(false));
+        // A source must neither hide what the cluster shares, nor revive the mark of a removed file.
+        let is_shared =
+            |own: &Pin| own.has_open_claim() || is_public(own, PublicScope::All, &self.service.local.tree());
+        pin.set_mark((!existing.as_ref().is_some_and(is_shared)).then_some(false));
         if !pin.is_everywhere() {
             let holders =
                 self.holdings.holders_of(&file)?.or(existing.as_ref().map(|pin| &pin.allocations[..]));

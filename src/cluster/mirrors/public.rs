@@ -70,7 +70,8 @@ impl Update<'_> {
     /// Also returns the CID that the names lead to, and the path below it.
     #[boxed]
     async fn resolve(&self) -> Result<(OfferedVersion, Cid, ContentPath)> {
-        let mut offered = OfferedVersion { resolution: Vec::new(), record: Vec::new(), is_news: true };
+        let mut offered =
+            OfferedVersion { resolution: Vec::new(), record: Vec::new(), is_news: true, is_polled: true };
         let mut path =
             ContentPath { root: ContentRoot::Ipns(self.mirror.settings.name.clone()), names: Vec::new() };
         while offered.resolution.len() <= MAX_NAMES {

@@ -8,16 +8,18 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
+use pinfold_base::types::PublicScope;
 use pinfold_peer::accounts::fingerprint;
-use pinfold_peer::network::policy::is_shared_with_all;
+use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_public::ipns;
 use pinfold_public::names::canonical;
-use pinfold_state::tree::mirrors::{too_many, MAX_ROWS};
-use pinfold_state::tree::mirrors::{Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStep};
-use pinfold_state::tree::Node;
-use pinfold_state::tree::OpBatch;
-use pinfold_state::tree::{EntryId, FolderForm, Lookup as _, NodePath, Op, RestoreLookup, DERIVED_IDS};
+use pinfold_state::tree::mirrors::{
+    too_many, Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStep, MAX_ROWS,
+};
+use pinfold_state::tree::{
+    EntryId, FolderForm, Lookup as _, Node, NodePath, Op, OpBatch, RestoreLookup, DERIVED_IDS,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -144,10 +146,10 @@ impl MirrorService {
         let mut settings = old.clone();
         let secret = change.apply(&mut settings).await?;
         change.public.then(|| self.network.public_delegate()).transpose()?;
-        // The mark was given for other content, or came with the network.
+        // Any mark in it was given for other content, or came with the network.
         let ends_mark = settings.network != MirrorNetwork::Public
             && (old.network == MirrorNetwork::Public || old.name != settings.name);
-        if ends_mark && self.network.is_marked(folder.node.id)? {
+        if ends_mark {
             self.files.view(by.clone()).mark(&folder, false).await?;
         }
         loop {
@@ -210,7 +212,7 @@ impl MirrorService {
         self.mirror_status(folder.node.id)
     }
 
-    /// Files that the cluster had before the mirror have no mark. Those that it no longer shares get one.
+    /// Files that the cluster shared before the mirror came have no mark. Those that it no longer shares get one.
     #[boxed]
     async fn keep_private(&self, id: EntryId) -> Result<()> {
         let (local, mut batch) = (self.local.clone(), OpBatch::default());
@@ -220,7 +222,7 @@ impl MirrorService {
                 return Ok(None);
             };
             pin.set_mark(Some(false));
-            Ok((!is_shared_with_all(&pin, &local.tree())?).then(|| Op::Keep(pin.encode())))
+            Ok((!is_public(&pin, PublicScope::All, &local.tree())).then(|| Op::Keep(pin.encode())))
         };
         let mut ops = runtime::unblocked(self.local.tree().walk(id).map(move |found| marking(found?.1)));
         while let Some(op) = ops.try_next().await? {

@@ -58,6 +58,7 @@ pub(super) struct OfferedVersion {
     pub record: Vec<u8>,
     /// Whether it shows that the source has nothing newer. A disk that is applied again does not.
     pub is_news: bool,
+    pub is_polled: bool,
 }
 
 pub(super) struct Update<'a> {
@@ -185,7 +186,9 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
             self.mirror.settings.max_age.map_or(u64::MAX, |age| age / 8).min(CONFIRMATION_INTERVAL),
         );
         if offered.is_news
-            && (now.abs_diff(self.mirror.confirmed) >= interval || self.mirror.problem.is_some())
+            && (!offered.is_polled
+                || now.abs_diff(self.mirror.confirmed) >= interval
+                || self.mirror.problem.is_some())
         {
             self.commit(&[], &|mirror| {
                 (mirror.confirmed, mirror.record, mirror.problem) = (now, offered.record.clone(), None)
@@ -303,6 +306,7 @@ _ => error }
             }],
             record: signed.data.into(),
             is_news,
+            is_polled: is_live,
         };
         if let Some(outcome) = self.judge(&offered).await? {
             return Ok(outcome);

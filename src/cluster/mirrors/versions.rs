@@ -3,6 +3,7 @@
 use super::folders::{self, NoSink};
 use super::index::{Index, IndexEntry, IndexWriter};
 use super::offers::not_offered;
+use super::relay::MissingEntries;
 use super::signing::{path_of, verify_record};
 use super::storage::ATTEMPTS;
 use super::{MirrorService, Receipt};
@@ -133,20 +134,16 @@ impl MirrorService {
 #[boxed]
 async fn write_index(snapshot: Tree, folder: EntryId, sink: &mut dyn BlockSink) -> Result<Index> {
     let path = snapshot.path_to(folder)?.filter(|path| path.area() == ROOT).ok_or_else(not_offered)?;
-    if snapshot.mirror(path.top().map_or(ROOT, |top| top.id))?.is_some_and(|mirror| mirror.plan().is_some()) {
-        return Err(Error::unavailable(
-            "the folder is a mirror that is being updated: try again in a moment",
-        ));
-    }
-    let below = snapshot
-        .walk(folder)
-        .map(|found| found.map(|(path, node)| IndexEntry::of(path.split('/').count(), *node.entry)));
-    let (mut entries, mut writer) = (
-        runtime::unblocked([Ok(IndexEntry::of(0, *path.node.entry))].into_iter().chain(below)),
-        IndexWriter::default(),
-    );
-    while let Some(entry) = entries.try_next().await? {
-        writer.push(&entry, sink).await?;
+    let (mut missing, mut writer) = (MissingEntries::below(&snapshot, &path)?, IndexWriter::default());
+    writer.push(&IndexEntry::of(0, *path.node.entry), sink).await?;
+    let mut below = runtime::unblocked(snapshot.walk(folder));
+    loop {
+        let next = below.try_next().await?;
+        while let Some(entry) = missing.next_before(next.as_ref().map(|(path, _)| &**path)) {
+            writer.push(&entry, sink).await?;
+        }
+        let Some((path, node)) = next else { break };
+        writer.push(&IndexEntry::of(path.split('/').count(), *node.entry), sink).await?;
     }
     writer.finish(sink).await
 }

@@ -91,7 +91,12 @@ impl TreeMerge {
         // Private folders and entries in Removed are matched by id, not by path.
         let is_found_by_id = |known: &&NodePath| match level.is_removed {
             true => known.area() == REMOVED,
-            false => known.area() == ROOT && entry.id >= DERIVED_IDS && !has_more_readers(entry, &known.node),
+            false => {
+                known.area() == ROOT
+                    && entry.id >= DERIVED_IDS
+                    && !has_more_readers(entry, &known.node)
+                    && !self.sharing.exposes(entry, &known.node)
+            }
         };
         if let Some(twin) = known.as_ref().filter(is_found_by_id).map(|known| known.node.clone()) {
             return Ok(MatchedName { name: wanted, twin: Some(twin), known });
@@ -119,6 +124,7 @@ impl TreeMerge {
             };
             twin = Some(there).filter(|there| {
                 is_twin(entry, there, *name == wanted)
+                    && !self.sharing.exposes(entry, there)
                     && (folder.id != ROOT || tree.mirror(there.id) == Ok(None))
             });
             Ok(twin.is_some())

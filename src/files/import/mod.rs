@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `matching` | matching saved entries to existing ones |
+//! | `sharing` | folders that were shared after the backup |
 //! | `claims` | the pins that keep restored entries |
 //! | `unfinished` | the restore's own claims, until the entries are back |
 //! | `adoption` | a Kubo's files, which come without records |
@@ -21,6 +22,7 @@ mod matching;
 mod queue;
 mod report;
 mod settings;
+mod sharing;
 mod unfinished;
 mod visibility;
 
@@ -65,6 +67,8 @@ pub struct TreeRules {
     pub no_accounts: bool,
     /// The owner and creation time of each private folder in the backup.
     pub homes: Vec<(String, i64)>,
+    /// The ids of the backup's marked entries and links. Commands before 0.28 do not say.
+    pub shared: Option<Vec<EntryId>>,
 }
 
 #[derive(Deserialize)]
@@ -150,6 +154,7 @@ struct TreeMerge {
     reader: Option<Viewer>,
     /// Users who share only their name with an account in the backup.
     namesakes: Vec<String>,
+    sharing: sharing::LaterSharing,
     levels: Vec<FolderLevel>,
     queue: CommitQueue,
     /// Maps saved folder ids to current ones, where they differ.
@@ -173,6 +178,7 @@ impl Files {
         // Act as the board, because the restored permissions may not include the caller.
         let files = self.service.view(Principal::board());
         let mut merge = Box::new(TreeMerge {
+            sharing: sharing::LaterSharing::find(&files, rules.shared.as_deref())?,
             namesakes: files.namesakes(&rules)?,
             queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
             reader,
@@ -469,7 +475,7 @@ impl TreeMerge {
         self.foresee(&node)?;
         if !self.rules.dry_run {
             ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
-            Box::pin(self.files.unmark_added(&node)).await?;
+            self.files.end_marks(&node).await?;
         }
         self.queue.reserve(to.id, name);
         self.queue.push(ops, Some(change)).await?;
@@ -561,6 +567,7 @@ fn has_expired(record: &mut EntryRecord) -> bool {
 /// A substitute for a folder that has moved or is only partly restored.
 fn stand_in(mut saved: SavedEntry, known: Option<&NodePath>) -> SavedEntry {
     let record = &mut saved.record;
+    record.entry.copies = record.entry.copies.or(record.claim.added().and_then(|added| added.copies));
     (record.entry.content, record.entry.keeper, record.claim) = (None, None, Claim::Ordinary);
     // The permissions may have been tightened since the backup.
     let present = known.and_then(|known| known.node.access());

@@ -3,7 +3,9 @@
 use super::{ChangeKind, MergeChange, TreeMerge};
 use pinfold_base::error::Result;
 use pinfold_state::tree::transfer::EntryRecord;
-use pinfold_state::tree::{Entry, EntrySetting, Lookup as _, Node, Op, ReplicationFactors, ROOT};
+use pinfold_state::tree::{
+    AddedClaim, Claim, Entry, EntrySetting, Lookup as _, Node, Op, ReplicationFactors, ROOT,
+};
 
 /// One setting, compared between the saved and the existing entry.
 struct Comparison {
@@ -77,10 +79,25 @@ impl TreeMerge {
                 }
             }
         }
+        if let Some((own, saved)) = present.terms.claim.added().zip(record.claim.added()) {
+            if own.expires.is_some_and(|end| saved.expires.is_none_or(|saved| saved > end)) {
+                self.extend_life(present, saved.expires, path).await?;
+            }
+        }
         if present.access() != saved.access() {
             self.queue
                 .report_change(MergeChange::new(ChangeKind::KeptSetting, path).with("rights".to_owned()));
         }
         Ok(())
+    }
+
+    async fn extend_life(&mut self, present: &Node, expires: Option<i64>, path: &str) -> Result<()> {
+        // The queue may change the claim.
+        self.queue.flush().await?;
+        let claim = self.files.tree.node(present.id)?.and_then(|node| node.terms.claim.added().cloned());
+        let ops =
+            claim.map(|own| Op::Claim(present.id, Claim::Added(Box::new(AddedClaim { expires, ..own }))));
+        let change = MergeChange::new(ChangeKind::Setting, path).with("lifetime".to_owned());
+        self.queue.push(Vec::from_iter(ops), Some(change)).await
     }
 }

@@ -1,7 +1,6 @@
 //! Encodes and verifies the addresses of share links.
 
-use crate::compat;
-use crate::{link_to_pin, FileService};
+use crate::{compat, link_to_pin, FileService};
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types;

@@ -15,7 +15,7 @@ use pinfold_peer::timers::Timers;
 use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, EntrySetting, LinkTarget, LinkTerms, Lookup as _, Node, NodePath, Op, OpBatch,
-    RemovalOrigin, Viewer, FIRST_ID, LINKED, ROOT,
+    Viewer, FIRST_ID, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{version, MAX_LINKS};
 use std::collections::HashMap;
@@ -24,8 +24,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinkOptions {
     pub life: Duration,
-    /// Whether the expiry was given as a date, which is not adjusted when the clock is corrected.
-    pub ends_on_date: bool,
+    /// The expiry, if it was given as a date, which is not adjusted when the clock is corrected.
+    pub until: Option<Timestamp>,
     /// Whether the link follows the current content, even when moved, instead of keeping one version.
     pub follow: bool,
     /// If set, the link admits nobody until the accounts service has stored the password.
@@ -92,7 +92,7 @@ impl Files {
         end: Timestamp,
         options: &LinkOptions,
     ) -> Result<()> {
-        if options.ends_on_date {
+        if options.until.is_some() {
             return Ok(());
         }
         Timers(&self.service.local).start(vec![(TimerTarget::Link(id), end.secs)], options.life).await
@@ -128,7 +128,7 @@ impl Files {
             subtree = self.outline_of(&what.node, id, true).await?
         }
         subtree.top.origin = Some(what.origin(now(), false));
-        let end = self.service.local.corrected_time().await.plus(options.life);
+        let end = options.until.unwrap_or(self.service.local.corrected_time().await.plus(options.life));
         self.start_link_timer(id, end, &options).await?;
         subtree.top.expires = Some(end.unix_nanos());
         let mut link = subtree.kept_top();
@@ -176,25 +176,33 @@ impl Files {
         })
     }
 
-    /// Whether the caller may see the address of a link and revoke it, given that they may write to its
-    /// folder. Members manage only their own links and those in their own folders.
-    fn manages_link(&self, origin: &RemovalOrigin, link: &Entry) -> Result<bool> {
+    /// Whether the caller may see the address of a link and revoke it. Members manage only their own links
+    /// and those to what is in their own folders.
+    fn manages_link(&self, link: &Node) -> Result<bool> {
+        let Some(origin) = link.origin.as_deref() else { return Ok(false) };
         let author = link.terms.link.as_ref().and_then(|terms| terms.author.user.as_ref());
         if author.is_some() && author == self.principal.author.user.as_ref() {
-            return Ok(self.principal.scope.is_none());
+            // Reading the address of an upload link would be a way to write.
+            return Ok(self.principal.scope.is_none() && self.principal.right(None) == AccessLevel::Write);
         }
         let target = self.linked(link.id)?.filter(|target| target.area() == ROOT);
-        Ok(self.principal.manages(target.as_ref().map_or(origin.access.as_ref(), NodePath::access)))
+        let present = match &target {
+            Some(target) => target.access().cloned(),
+            None if origin.access.is_some() => None,
+            None if origin.folder == ROOT => {
+                self.tree.child(ROOT, &Name::new(&link.name)?.key)?.and_then(|top| top.access().cloned())
+            }
+            None => self.tree.folder_access(origin)?,
+        };
+        Ok(present.is_some() && self.principal.manages(present.as_ref())
+            || self.right_to_set_aside(link, origin)? == AccessLevel::Write
+                && self.principal.manages(target.as_ref().map_or(origin.access.as_ref(), NodePath::access)))
     }
 
     /// A link as the caller may see it. Admins also get the links that they do not manage, but without the
     /// address or target.
     fn managed(&self, link: Node) -> Result<Option<LinkInfo>> {
-        let is_theirs = match self.allowed(link.clone(), AccessLevel::Write)? {
-            Some((origin, link)) => self.manages_link(&origin, &link)?,
-            None => false,
-        };
-        if is_theirs {
+        if self.manages_link(&link)? {
             return self.shown(&link).map(Some);
         }
         let (path, cid, inside, name) = Default::default();
@@ -224,10 +232,14 @@ impl Files {
         all.retain(|link| self.principal.is_admin() && self.check_named(&link.cid).is_ok());
         let mut links = runtime::unblocked(self.tree.list(LINKED));
         while let Some((_, link)) = links.try_next().await? {
-            let follows = link.terms.link.as_ref().is_some_and(|terms| terms.follows.is_some());
-            let is_open =
-                if follows { self.linked(link.id)?.is_some() } else { self.service.is_open(&link)? };
-            if is_open {
+            // A link whose target is in Removed, or hidden from its author, can work again.
+            let target = link.terms.link.as_ref().and_then(|terms| terms.follows);
+            let has_target = target.map_or(Ok(true), |target| {
+                self.tree
+                    .path_to(target.id)
+                    .map(|path| path.is_some_and(|path| [ROOT, REMOVED].contains(&path.area())))
+            })?;
+            if has_target && self.service.is_open(&link)? {
                 all.extend(self.managed(link)?);
             }
         }

@@ -72,7 +72,7 @@ impl Files {
             path: names.join("/"),
             name,
             made,
-            until: made.plus(options.life),
+            until: options.until.map_or(made.plus(options.life), Timestamp::trunc),
         };
         if self.service.local.has_claims() {
             self.check_link_limit()?;

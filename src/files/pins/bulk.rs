@@ -406,6 +406,10 @@ impl FileService {
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
                 let mut kept = keep_existing(old, &pin);
+                // These lists are of what was kept elsewhere, which must not end sooner here.
+                if options.spares_entries && !kept.expire_at.is_zero() {
+                    kept.expire_at = kept.expire_at.max(pin.expire_at);
+                }
                 // Upgrade a direct pin if the line asks for a recursive one. A bare CID does not specify a
                 // mode.
                 let has_mode = !matches!(entry, ListEntry::Pin { pin, .. } if pin.direct.is_none());

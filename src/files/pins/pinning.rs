@@ -9,6 +9,7 @@ use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_peer::pins::amend::{keep_alive, keep_open};
 use pinfold_peer::pins::options::{KeptOptions, PinOptions};
+use pinfold_peer::pins::update::keep_later_expiry;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::{
     AddedClaim, Claim, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED, ROOT,
@@ -166,6 +167,11 @@ impl Files {
             let mut new = asked.clone();
             keep_open(&mut new, &old, options.keep);
             new.keep_mark(old.mark());
+            if options.pin_update.is_some() {
+                keep_later_expiry(&mut new, &old, options);
+                ReplicationFactors(new.replication_min, new.replication_max) =
+                    new.factors().highest(old.factors());
+            }
             if uploaded_to.is_some() {
                 keep_alive(&mut new, &old);
             }
@@ -236,7 +242,11 @@ impl Files {
         if let Some(old) = entry {
             self.check_pin(old).await?;
         }
-        let made = self.service.pins.request(cid, &marked, instead_of.filter(|_| entry.is_none())).await?;
+        let made = self
+            .service
+            .pins
+            .request(self.principal.client(), cid, &marked, instead_of.filter(|_| entry.is_none()))
+            .await?;
         if let Some(old) = entry.filter(|old| *old != cid) {
             self.keep_added_for(old, cid).await?;
             self.remove_added(old).await?;
@@ -256,7 +266,8 @@ impl Files {
     fn passed_mark(&self, old: &Pin, request: u64, cid: Cid) -> Result<Option<bool>> {
         if old.cid != cid {
             let is_new = self.service.local.find(&cid)?.is_none();
-            return Ok(old.private_mark().filter(|_| is_new));
+            let is_private = old.mark() == Some(false) || !self.tree.shows(old, &Viewer::Other)?;
+            return Ok((is_new && is_private).then_some(false));
         }
         Ok(match request {
             0 => ClaimShares::of(&self.tree, old)?.pin.and_then(|plain| plain.public),

@@ -21,6 +21,9 @@ impl Files {
         self.principal.check_admin("unpin")?;
         self.service.local.check_writable()?;
         self.check_ending(old).await?;
+        if self.redirect_replaced(old, successor).await? {
+            return Ok(());
+        }
         let was_plain = self.service.local.find(&old)?.is_some_and(|pin| !pin.only_requested);
         let has_ended_any = match pins.commit_replacement(old, ReplacedClaim::Pin, successor, None).await {
             Err(error) if error.kind() == Kind::NotFound => false,
@@ -37,6 +40,28 @@ impl Files {
             return self.check_no_file_has(old).await;
         }
         self.end_added(old, None, ending, &mut UnpinOutcome::default()).await.map(drop)
+    }
+
+    /// An update that is repeated or corrected is about the claim that the first one has replaced, and must
+    /// not end the next. Returns whether this is such an update.
+    async fn redirect_replaced(&self, old: Cid, successor: Cid) -> Result<bool> {
+        let Some(pin) = self.service.local.find(&old)?.filter(|pin| pin.only_requested) else {
+            return Ok(false);
+        };
+        for entry in pin.replacements().filter_map(|claim| claim.entry) {
+            // The first update has stopped halfway, or its entry was restored.
+            if self.tree.path_to(entry)?.is_some_and(|path| path.area() == ROOT) {
+                return Ok(false);
+            }
+        }
+        let claims = Vec::from_iter(pin.replacements());
+        for claim in claims.iter().filter(|claim| claim.successor != successor) {
+            self.service
+                .pins
+                .commit_replacement(old, ReplacedClaim::Request(claim.id.id), successor, None)
+                .await?;
+        }
+        Ok(!claims.is_empty())
     }
 
     /// Marks a replaced pin as private, unless its CID has a plain pin or another public claim.

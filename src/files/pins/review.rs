@@ -8,8 +8,8 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors, RestoreLookup as _, StoredCid,
-    DISCARDED, REMOVED, ROOT, STAGED,
+    deleted_files, Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors,
+    RestoreLookup as _, StoredCid, Viewer, DISCARDED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};
 use std::collections::HashMap;
@@ -43,6 +43,8 @@ struct PinUsage {
     has_strays: bool,
     /// One of the pin's files is in Removed.
     has_removed: bool,
+    /// The highest number of copies that the folders of those files have.
+    for_removed: Option<ReplicationFactors>,
     /// The folders that have all of the pin's content, each with its number of copies unless the number
     /// varies within the folder.
     whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
@@ -113,8 +115,17 @@ impl Files {
                 let access = self.tree.access(&path)?;
                 users.permissions.extend((!users.permissions.contains(&access)).then_some(access));
             }
-            users.has_removed |=
+            let is_removed =
                 is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
+            users.has_removed |= is_removed;
+            if let Some(origin) =
+                path.top().and_then(|top| top.origin.as_ref()).filter(|_| is_removed && path.is_promised())
+            {
+                let folder = self.tree.path_to(origin.folder)?;
+                let had = path.copies().or(folder.map(|folder| self.copies(&folder)));
+                users.for_removed =
+                    users.for_removed.into_iter().chain(had).reduce(ReplicationFactors::highest);
+            }
             if path.area() == ROOT {
                 users.is_explicit |= path.copies().is_some();
                 users.is_recorded |= path.node.terms.claim != Claim::Unrecorded;
@@ -152,12 +163,18 @@ impl Files {
         // Users who see only the files that were moved out cannot see the folder's pin, so their backups
         // would miss those files.
         let is_scattered = pin.name.is_empty() && users.has_strays && users.permissions.len() > 1;
-        // The public network gets all of a pin or none of it, so a removed file would hold back the others.
-        let is_withheld =
-            users.has_removed && users.has_strays && self.service.network.may_share_everything();
+        // The public network gets all of a pin or none of it, so a removed or private file would hold back the
+        // others.
+        let has_private = users.permissions.len() > 1
+            && users.permissions.iter().any(|access| !Viewer::Other.sees(access.as_ref()));
+        let is_withheld = (users.has_removed || has_private)
+            && users.has_strays
+            && self.service.network.may_share_everything();
         let is_mixed =
             may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
-        let is_outdated = may_change && !users.is_whole;
+        let is_outdated = may_change
+            && (!users.is_whole
+                || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, &pin.cid)?);
         // The default is a setting of whichever board leads, so it never lowers a number. Nor does it
         // overrule a `pin add` that an earlier release applied to the file.
         let factors = if users.is_explicit && (is_own || self.service.local.has_claims()) {
@@ -167,6 +184,10 @@ impl Files {
         } else {
             files.copies
         };
+        // Removed files keep the copies that they have, but get no more.
+        let kept =
+            users.for_removed.map(|had| if had.highest(files.copies) == had { files.copies } else { had });
+        let factors = kept.map_or(factors, |kept| kept.highest(factors));
         let factors = (factors != files.copies).then_some(factors);
         Ok((is_mixed || is_outdated || factors.is_some()).then(|| PinRequirement {
             pin: Box::new(pin),

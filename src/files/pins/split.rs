@@ -13,9 +13,10 @@ use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::{self, NeededCids, PrunedFolder};
 use pinfold_ipfs::Block;
 use pinfold_state::tree::{
-    unsettled, Bundle, Lookup as _, Node, NodePath, Op, ReplicationFactors, StoredCid,
+    deleted_files, unsettled, Bundle, Lookup as _, Node, NodePath, Op, ReplicationFactors, StoredCid,
 };
 use pinfold_state::{Command, Pin};
+use std::collections::HashMap;
 
 fn rebundling(keeper: StoredCid, from: Bundle, to: Bundle) -> Op {
     Op::Rebundle { keeper, from: Box::new(from), to: Box::new(to), review: None }
@@ -45,7 +46,11 @@ impl Files {
             Ok(PrunedFolder::Part(_)) => return self.begin_split(&cid).await.map(|()| true),
             // No file is left whose copies could be verified.
             Ok(PrunedFolder::Nothing) => return self.split(&cid).await.map(|()| true),
-            Ok(PrunedFolder::Whole) => return Ok(false),
+            Ok(PrunedFolder::Whole) => {
+                let noting = Op::NoDeletedFiles { pin: StoredCid(cid), review: review.to_vec() };
+                let ops = Vec::from_iter(deleted_files::are_in(&self.tree, &cid)?.then_some(noting));
+                return self.commit(ops).await.map(|()| false);
+            }
             // A lost folder block must not outlive its folder. The files keep their holders, so no copy is
             // given up.
             Err(_) if !self.keeps_a_folder(cid).await? => return self.split(&cid).await.map(|()| true),
@@ -168,11 +173,20 @@ impl Files {
         if !self.is_unfit(pin).await? {
             return Ok(());
         }
-        if !is_verified {
+        if !is_verified && !self.is_damaged_and_outdated(pin).await? {
             log::warn!(target: "cluster", "the folder {pin} keeps its pin and copies, because too few of them are intact");
             return Ok(());
         }
         self.split(pin).await
+    }
+
+    /// Such a pin can never be verified, and the damage may be in a file that was given up. Its other files
+    /// keep their holders in a split, so no copy is given up.
+    async fn is_damaged_and_outdated(&self, pin: &Cid) -> Result<bool> {
+        let Some(pin) = self.service.local.find(pin)? else { return Ok(false) };
+        Ok(deleted_files::are_in(&self.tree, &pin.cid)?
+            && !self.is_board_away()
+            && !self.has_copy(&pin, &mut HashMap::new()).await)
     }
 
     async fn split(&self, cid: &Cid) -> Result<()> {

@@ -129,7 +129,7 @@ impl Files {
     }
 
     /// A board that is away may have the only copy of a pin.
-    fn is_board_away(&self) -> bool {
+    pub(super) fn is_board_away(&self) -> bool {
         let consensus = self.service.local.consensus();
         !consensus.members().iter().all(|member| member.witness || consensus.answers(member))
     }
@@ -245,11 +245,26 @@ impl Files {
     /// Converts the pin that has a name, and its older versions, into the entry `name` of a folder.
     #[boxed]
     pub async fn convert_name(&self, pin_name: &str, folder: &NodePath, name: &Name) -> Result<()> {
-        if self.service.pins.holder_of(pin_name).await?.is_none() {
-            return Ok(());
+        self.service.local.catch_up().await?;
+        let (mut named, holder) =
+            (self.service.pins.all_of(pin_name).await?, holder(&*self.tree.0, pin_name)?);
+        let has_versions = named.iter().any(|(_, request)| request.is_replaced());
+        // Any other request is that of a program.
+        named.retain(|(cid, request)| match request.id {
+            0 => true,
+            id => {
+                request.is_replaced()
+                    || holder.map_or(has_versions, |holder| holder == RequestId { cid: *cid, id })
+            }
+        });
+        match named.iter().filter(|(_, request)| !request.is_replaced()).count() {
+            0 => return Ok(()),
+            1 => {}
+            // Refuses, unless one of them holds the name.
+            _ => _ = self.service.pins.holder_of(pin_name).await?,
         }
         let mut names = NameAssignments::default();
-        for (cid, request) in self.service.pins.all_of(pin_name).await? {
+        for (cid, request) in named {
             let mut batch = OpBatch::default();
             self.convert(&mut batch, &mut names, PinName::of(cid, request), (folder, name.clone()), true)
                 .await?;

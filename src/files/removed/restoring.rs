@@ -42,7 +42,7 @@ impl Files {
             first
                 .push(Box::pin(self.pin_again(&node, added, copies.unwrap_or(self.default_copies()))).await?);
         }
-        Box::pin(self.unmark_added(&node)).await?;
+        self.end_marks(&node).await?;
         match self.merges_with(&node, folder)? {
             Some(there) => Box::pin(self.restore_into(node, there)).await,
             None => self.place(&first, &IncomingEntry::moved(node), &target).await,
@@ -53,9 +53,12 @@ impl Files {
     #[boxed]
     pub async fn revert(&self, path: &TreePath, version: EntryId) -> Result<()> {
         let node = self.one_removed(version, AccessLevel::Write)?.node;
-        self.place(&[Op::Review], &IncomingEntry::moved(node), &self.target(path, OnConflict::Replace)?)
-            .await
-            .map(drop)
+        let target = self.target(path, OnConflict::Replace)?;
+        // A public file that goes back to a public version stays public.
+        if !self.find(path)?.map_or(Ok(false), |present| self.is_marked(&present))? {
+            self.end_marks(&node).await?;
+        }
+        self.place(&[Op::Review], &IncomingEntry::moved(node), &target).await.map(drop)
     }
 
     /// Whether a removed file is restored as a separate file, because its original or a later version still
@@ -102,16 +105,17 @@ impl Files {
             merge: false,
         };
         let path = self.folder_of(&target(&there))?.path();
-        let mut pairs = vec![(removed.id, there.clone())];
+        let mut pairs = vec![(removed.clone(), there.clone())];
         while let Some((from, into)) = pairs.pop() {
-            let mut nodes = self.visible(self.tree.list(from));
+            self.commit(inheriting(&into, &from)).await?;
+            let mut nodes = self.visible(self.tree.list(from.id));
             while let Some((_, node)) = nodes.try_next().await? {
                 match self
                     .tree
                     .child(into.id, &node.key)?
                     .filter(|there| there.is_folder() && node.is_folder())
                 {
-                    Some(there) => pairs.push((node.id, there)),
+                    Some(there) => pairs.push((node, there)),
                     None => drop(self.place(&[], &IncomingEntry::moved(node), &target(&into)).await?),
                 }
             }
@@ -119,7 +123,11 @@ impl Files {
         // The emptied folder stays in Removed, because a rewind needs it.
         let is_marked = removed.folder == REMOVED && self.service.local.checks_claims();
         let emptied = is_marked.then_some(Op::Set(removed.id, EntrySetting::Emptied(EMPTIED)));
-        self.commit(emptied.into_iter().chain([Op::Review]).collect()).await?;
+        let quota = OwnSettings::of(&removed)
+            .quota
+            .filter(|_| there.folder == ROOT && OwnSettings::of(&there).quota.is_none());
+        let quota = quota.map(|quota| Op::Set(there.id, EntrySetting::Quota(Some(quota))));
+        self.commit(emptied.into_iter().chain(quota).chain([Op::Review]).collect()).await?;
         Ok(PlacedEntry { path, entry: there.entry, existed: true, ..PlacedEntry::default() })
     }
 

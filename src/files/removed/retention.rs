@@ -24,7 +24,7 @@ const MIN_EVICTION_AGE: Duration = Duration::from_secs(48 * 3_600);
 const EARLIEST_REMOVAL: i64 = 1_793_491_200_000_000_000;
 
 /// The longest time in Removed that a folder can have.
-const MAX_KEEP: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
+const MAX_KEEP: Duration = pinfold_state::tree::Retention::LONGEST;
 
 /// How many lines are traced in one pass over the moves.
 const TRACED_LINES: usize = 2_000;
@@ -32,6 +32,9 @@ const TRACED_LINES: usize = 2_000;
 /// Each version is its removal's log index and time, then its id, so that versions sort in log order whatever
 /// the clocks say.
 type VersionsByLine = HashMap<EntryId, Vec<(u64, i64, EntryId)>>;
+
+/// A folder with a quota, and who has removed something from it.
+type QuotaShare = (EntryId, Option<u64>);
 
 /// The versions that each file has beyond its latest `kept`. Blocks.
 fn surplus_versions(tree: &Tree, mut lines: VersionsByLine, kept: usize) -> Result<HashSet<EntryId>> {
@@ -102,7 +105,9 @@ impl Files {
     /// A removed entry's retention: the value at its removal, or its folder's if that has since been raised.
     fn kept_for(&self, origin: &RemovalOrigin, node: &Node) -> Result<Duration> {
         let folder = self.tree.path_to(origin.folder)?.filter(|_| node.terms.keep.is_none());
-        let more = folder.and_then(|folder| folder.keep()).max(node.terms.longest_keep);
+        let more = folder
+            .and_then(|folder| folder.keep().or(folder.top()?.terms.retention.keep))
+            .max(node.terms.longest_keep);
         Ok(self.or_default(node.terms.retention.keep).max(Duration::from_secs(more.unwrap_or(0))))
     }
 
@@ -116,12 +121,21 @@ impl Files {
         self.ages(ages, MIN_EVICTION_AGE.max(self.or_default(None)).max(self.or_default(longest))).await
     }
 
+    /// How long something that was removed from a folder may need to know where that folder was.
+    fn longest_keep_in(&self, id: EntryId) -> Result<Duration> {
+        let folder = self.tree.path_to(id)?.filter(|path| path.node.is_folder());
+        Ok(Duration::from_secs(
+            folder.and_then(|folder| folder.keep().max(folder.node.terms.longest_keep)).unwrap_or(0),
+        ))
+    }
+
     /// Forgets the moves and former attributes that no rewind could make use of any more.
     async fn expire_history(&self, now: &RetentionClock, batch: &mut OpBatch) -> Result<()> {
         let mut moves = runtime::unblocked(self.tree.moves());
         while let Some(moved) = moves.try_next().await? {
             // Expire by age even if the entry is gone, because a remnant may stand in for it.
-            if now.marks.age(moved.index) >= self.or_default(moved.former.keep) {
+            let age = now.marks.age(moved.index);
+            if age >= self.or_default(moved.former.keep) && age >= self.longest_keep_in(moved.id)? {
                 self.push(batch, vec![Op::ForgetMove { index: moved.index, id: moved.id }]).await?;
             }
         }
@@ -134,10 +148,16 @@ impl Files {
         Ok(())
     }
 
-    /// The folder with a quota that something was removed from, and that quota.
-    fn quota_at(&self, origin: &RemovalOrigin) -> Result<Option<(EntryId, u64)>> {
+    /// Whose share of a quota a removed entry counts towards, and that quota. None applies once its folder has moved
+    /// to another top-level folder.
+    fn quota_at(&self, origin: &RemovalOrigin, node: &Node) -> Result<Option<(QuotaShare, u64)>> {
         let folder = self.tree.path_to(origin.folder)?.filter(|folder| folder.area() == ROOT);
-        Ok(folder.as_ref().and_then(NodePath::top).and_then(|top| Some((top.id, top.as_folder()?.quota?))))
+        let top =
+            folder.as_ref().and_then(NodePath::top).and_then(|top| Some((top.id, top.as_folder()?.quota?)));
+        let Some((top, quota)) = top else { return Ok(None) };
+        let was_there =
+            self.ancestors_at(origin.folder, origin.at)?.last().is_some_and(|then| then.id == top);
+        Ok(was_there.then_some(((top, node.terms.placed.map(|placed| placed.actor)), quota)))
     }
 
     /// Discards links that have ended, and removed things that are too old or too many.
@@ -168,8 +188,8 @@ impl Files {
                 && !is_placeholder(origin, node)
         };
         let mut versions = VersionsByLine::new();
-        // A folder's removed files may take up as much space as its quota.
-        let mut used = HashMap::<EntryId, u64>::new();
+        // What each user has removed from a folder may take up as much space as its quota.
+        let mut used = HashMap::<QuotaShare, u64>::new();
         let is_live = |id: EntryId| {
             self.tree.path_to(id).is_ok_and(|path| path.is_some_and(|path| path.area() == ROOT))
         };
@@ -180,7 +200,7 @@ impl Files {
         };
         let mut removed = self.removed();
         while let Some((origin, node)) = removed.try_next().await? {
-            if let Some((folder, _)) = self.quota_at(&origin)?.filter(|_| is_counted(&node)) {
+            if let Some((folder, _)) = self.quota_at(&origin, &node)?.filter(|_| is_counted(&node)) {
                 *used.entry(folder).or_default() += node.size;
             }
             if is_version(&origin, &node) {
@@ -195,7 +215,8 @@ impl Files {
                 || settings.versions_kept == 0
                     && is_placeholder(&origin, &node)
                     && !node.terms.retention.is_protected;
-            let quota = if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin)? };
+            let quota =
+                if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin, &node)? };
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
                 && now.has_passed(&node, MIN_EVICTION_AGE);
             // The entry was removed by a board whose clock was unset. Stamp it with the current time.

@@ -9,6 +9,7 @@ use crate::Files;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::FolderAccess;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
@@ -39,24 +40,36 @@ fn keep(path: &NodePath) -> Option<u64> {
     path.keep().or(path.top().and_then(|top| top.terms.retention.keep))
 }
 
+fn check_opening(folder: &Entry, before: Option<&FolderAccess>, to: Option<&FolderAccess>) -> Result<()> {
+    if folder.own_access().is_some_and(|own| opens_wider(Some(own), to) && opens_wider(before, to)) {
+        return Err(Error::forbidden(format!(
+            "{:?} is restricted, and more people would see it there: lift its permissions at the top level \
+             first, or choose a private folder",
+            folder.name
+        )));
+    }
+    Ok(())
+}
+
 impl Files {
+    /// Refuses to move a folder to where more people would see a restricted folder inside it.
+    #[boxed]
+    pub(crate) async fn check_inner_rights(&self, from: &NodePath, to: Option<&FolderAccess>) -> Result<()> {
+        let mut below = self.walk(&from.node);
+        while let Some((_, node)) = below.try_next().await? {
+            check_opening(&node, from.access(), to)?;
+        }
+        Ok(())
+    }
+
     /// Refuses a move that would expose a restricted folder, or let an append-only token shorten a retention
     /// period. Otherwise returns whether the entry must leave a remnant.
     pub(crate) fn judge_move(&self, from: &NodePath, to: &PlaceSettings<'_>) -> Result<bool> {
         if ![ROOT, REMOVED].contains(&from.area()) {
             return Ok(false);
         }
-        let (name, before) = (&from.node.name, readers(from));
-        if from
-            .node
-            .own_access()
-            .is_some_and(|own| opens_wider(Some(own), to.access) && opens_wider(before, to.access))
-        {
-            return Err(Error::forbidden(format!(
-                "{name:?} is restricted, and more people would see it there: lift its permissions at the top level first, or \
-                 choose a private folder"
-            )));
-        }
+        let before = readers(from);
+        check_opening(&from.node, before, to.access)?;
         let time = |seconds| self.or_default(seconds);
         let is_shortened = time(to.keep) < time(keep(from));
         let is_live = from.area() == ROOT;

@@ -134,15 +134,17 @@ impl PinView {
     /// The replaced pins that an unpin of `cid` takes along.
     #[boxed]
     pub async fn freed_with(&self, cid: Cid) -> Result<Vec<String>> {
-        let may_be_newest =
-            |pin: Pin| !pin.is_only_replaced() && (pin.pin_update.is_some() || !pin.requests.is_empty());
-        if !self.find(&cid)?.is_some_and(may_be_newest) {
+        if self.find(&cid)?.is_none_or(|pin| pin.is_only_replaced()) {
             return Ok(Vec::new());
         }
         let mut freed = std::collections::BTreeSet::new();
         for claim in self.reading().waiting_for(cid).await? {
             let old = self.find(&claim.id.cid)?.filter(|old| {
-                old.is_only_replaced() && old.formerly_followed().is_none() && !self.is_listed_entry(old)
+                old.is_only_replaced()
+                    && old.formerly_followed().is_none()
+                    && self.0.tree.any_user(&old.cid, |path| {
+                        Ok(path.is_promised() && old.replacements().all(|claim| !claim.is_hidden))
+                    }) != Ok(true)
             });
             freed.extend(old.map(|old| old.cid.to_string()));
         }

@@ -9,8 +9,8 @@ use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_peer::principal::Principal;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{Claim, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
-use pinfold_state::{mark_in, version};
+use pinfold_state::tree::{Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
+use pinfold_state::{mark_in, version, ClaimShares};
 
 fn marking(what: &str, public: bool) -> String {
     format!("marked {what} as {}", if public { "public" } else { "private" })
@@ -54,32 +54,38 @@ impl Files {
 
     #[boxed]
     pub async fn mark(&self, what: &NodePath, public: bool) -> Result<()> {
-        self.set_mark(what, public).await?;
+        self.principal.check_admin("publish")?;
+        self.check_owner(what)?;
+        if public {
+            self.service.network.change_publicity(PublicChange::MarkEntry(what.node.id, true)).await?;
+        } else {
+            self.check_private(what)?;
+            self.unmark(what).await?;
+        }
         self.audit(&marking(&audited(&what.path(), what.access()), public)).await;
         Ok(())
     }
 
-    async fn set_mark(&self, what: &NodePath, public: bool) -> Result<()> {
-        self.principal.check_admin("publish")?;
+    async fn unmark(&self, what: &NodePath) -> Result<()> {
         self.check_owner(what)?;
-        if !public {
-            self.check_private(what)?;
-            self.settle_sharing([what.node.id]).await?;
-            if let Some(cid) = self.marked_pin(what.node.cid())? {
-                self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
-            }
-        }
-        self.service.network.change_publicity(PublicChange::MarkEntry(what.node.id, public)).await
-    }
-
-    /// Refuses if an entry would stay public without its own mark.
-    fn check_private(&self, what: &NodePath) -> Result<()> {
         if let Some((folder, false)) = self.marked(what)? {
             return Err(Error::conflict(format!(
                 "{:?} is in the public folder {folder:?}: move it out of there",
                 what.node.name
             )));
         }
+        self.settle_sharing([what.node.id]).await?;
+        if let Some(cid) = self.marked_pin(what.node.cid())? {
+            self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
+        }
+        self.service.network.change_publicity(PublicChange::MarkEntry(what.node.id, false)).await?;
+        // Its claim may just have changed.
+        let Some(node) = self.tree.node(what.node.id)? else { return Ok(()) };
+        self.end_marks(&node).await.map(drop)
+    }
+
+    /// Refuses if an entry would stay public without any mark.
+    fn check_private(&self, what: &NodePath) -> Result<()> {
         if self.service.network.may_share_everything()
             && Viewer::Other.sees(what.access())
             && !self.is_mirrored(what)?
@@ -113,43 +119,62 @@ impl Files {
         Box::pin(self.audit(&marking(&what, public))).await;
     }
 
-    /// Takes the public marks off the added entries in a subtree, so that restoring it publishes nothing.
-    /// Returns whether there were any.
-    pub(crate) async fn unmark_added(&self, top: &Node) -> Result<bool> {
+    /// Ends every public mark on an entry and below it. Returns whether there were any.
+    #[boxed]
+    pub(crate) async fn end_marks(&self, top: &Node) -> Result<bool> {
         let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
-        let mut batch = OpBatch::default();
-        let mut has_any = false;
+        let (mut batch, mut has_any) = (OpBatch::default(), false);
+        let marked = self.service.local.publicity()?.entries;
+        let unmarks_content = self.tree.speaks(version::ENDING_MARKS)?;
         while let Some(node) = nodes.try_next().await? {
-            let Some(added) = node.terms.claim.added().filter(|added| mark_in(&added.metadata) == Some(true))
-            else {
-                continue;
-            };
-            let mut added = Box::new(added.clone());
-            added.metadata.remove(PUBLIC_KEY);
-            has_any = true;
-            self.push(&mut batch, vec![Op::Claim(node.id, Claim::Added(added))]).await?;
-        }
-        self.commit(batch.take()).await.map(|()| has_any)
-    }
-
-    /// Removes the public marks in a top-level folder that is about to be restricted, and returns whether
-    /// there were any. The state removes marks that are set concurrently.
-    pub(crate) async fn end_marks(&self, folder: &NodePath) -> Result<bool> {
-        let mut has_any = self.unmark_added(&folder.node).await?;
-        for id in self.service.local.publicity()?.entries {
-            if self
-                .tree
-                .path_to(id)?
-                .is_some_and(|marked| marked.top().is_some_and(|top| top.id == folder.node.id))
-            {
-                self.service.network.change_publicity(PublicChange::MarkEntry(id, false)).await?;
+            if marked.contains(&node.id) {
+                self.service.network.change_publicity(PublicChange::MarkEntry(node.id, false)).await?;
                 has_any = true;
+            }
+            let mut ops = Vec::new();
+            if let Some(added) =
+                node.terms.claim.added().filter(|added| mark_in(&added.metadata) == Some(true))
+            {
+                let mut added = Box::new(added.clone());
+                added.unmark();
+                ops.push(Op::Claim(node.id, Claim::Added(added)));
+            }
+            if let Some(cid) = node.own_pin().filter(|_| unmarks_content) {
+                ops.extend(
+                    self.is_marked_for_files(&cid)?
+                        .then_some(Op::UnmarkContent { cid: StoredCid(cid), top: top.id }),
+                );
+            }
+            has_any |= !ops.is_empty();
+            self.push(&mut batch, ops).await?;
+        }
+        self.commit(batch.take()).await?;
+        // The claim of a replaced upload has a copy of its mark.
+        for claim in self.claims_for(top)? {
+            if self.marked_pin(Some(claim.id.cid))?.is_some() {
+                self.unpublish_replaced(claim.id.cid).await?;
             }
         }
         Ok(has_any)
     }
 
-    /// Making a pin private also unmarks the files and folders with its CID.
+    /// An upload that replaces private content is private too, unless it has a mark of its own.
+    pub(crate) fn inherit_private_mark(&self, new: &mut Entry, old: &Node) -> Result<()> {
+        let Claim::Added(added) = &mut new.terms.claim else { return Ok(()) };
+        if self.keeper_of(old)?.is_some_and(|pin| pin.mark() == Some(false)) {
+            added.metadata.entry(PUBLIC_KEY.to_owned()).or_insert_with(|| false.to_string());
+        }
+        Ok(())
+    }
+
+    fn is_marked_for_files(&self, cid: &Cid) -> Result<bool> {
+        let Some(pin) = self.service.local.find(cid)?.filter(|pin| pin.mark() == Some(true)) else {
+            return Ok(false);
+        };
+        Ok(ClaimShares::of(&self.tree, &pin)?.files.is_some_and(|files| files.public == Some(true)))
+    }
+
+    /// Making a pin private also unmarks the files and folders that it keeps.
     #[boxed]
     pub async fn mark_pin(&self, cid: Cid, public: bool) -> Result<()> {
         self.principal.check_admin("publish")?;
@@ -162,18 +187,22 @@ impl Files {
         for claim in self.service.pins.waiting_for(cid).await? {
             self.unpublish_replaced(claim.id.cid).await?;
         }
-        let files = self.clone();
+        let (files, entries) = (self.clone(), self.service.local.publicity()?.entries);
         let marked = runtime::unblock(move || {
             let mut marked = Vec::new();
             files.tree.any_user(&cid, |path| {
-                let is_it = path.area() == ROOT && path.node.cid() == Some(cid) && files.is_marked(&path)?;
+                let is_it = path.area() == ROOT
+                    && (path.node.cid() == Some(cid) && files.is_marked(&path)?
+                        || entries.contains(&path.node.id));
                 marked.extend(is_it.then_some(path));
                 Ok(false)
             })?;
             Ok::<_, Error>(marked)
         });
-        for path in marked.await? {
-            self.set_mark(&path, false).await?;
+        // Outer folders first.
+        for path in marked.await?.into_iter().rev() {
+            // The pin's own mark keeps it off a board that shares everything.
+            self.unmark(&path).await?;
         }
         Ok(())
     }

@@ -181,13 +181,20 @@ impl Files {
         let mut index = self.service.bundled.lock();
         let journal = self.service.local.consensus().journal();
         let now = LogPosition::end_of(self.tree.0.applied().index);
-        let has_no_file =
-            |changes: Vec<(LogPosition, Event)>| changes.iter().all(|(_, event)| event.pin().is_some());
-        let is_current = match index.checked.map(|place| journal.behind(place, KEPT)) {
-            Some(MissedChanges::Changes(changes)) => has_no_file(changes),
-            Some(MissedChanges::Unknown(_)) | None => false,
+        let changes = match index.checked.map(|place| journal.behind(place, KEPT)) {
+            Some(MissedChanges::Changes(changes)) => Some(changes),
+            Some(MissedChanges::Unknown(_)) | None => None,
         };
-        if !is_current {
+        let may_have = |kind: fn(&Event) -> bool| {
+            changes.as_ref().is_none_or(|all| all.iter().any(|(_, event)| kind(event)))
+        };
+        // Other files can add up to the same totals.
+        if may_have(
+            |event| matches!(event, Event::File(file) if file.change == "put" && file.access.is_some()),
+        ) {
+            index.folders.clear();
+        }
+        if may_have(|event| event.pin().is_none()) {
             self.refresh(&mut index)?;
         }
         index.checked = Some(now);

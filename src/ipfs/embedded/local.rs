@@ -136,7 +136,8 @@ impl EmbeddedNode {
 
     /// Blocks that are known to be damaged or missing.
     pub fn lost_blocks(&self) -> u64 {
-        self.node.store.losses().count()
+        let losses = self.node.store.losses();
+        losses.count().max(losses.unlisted_count())
     }
 
     /// Changes whenever a block is lost. `None` while none is.

@@ -126,11 +126,7 @@ impl Node {
 
     /// Walks all pins and reports those that lack a block. Returns how many do.
     pub(super) async fn find_incomplete(&self, pace: Pace) -> Result<u64> {
-        match self.store.commit().await {
-            // On a disk that refuses writes, damaged copies must stop counting all the same.
-            Err(_) if self.store.losses().has_unlisted() => {}
-            committed => committed?,
-        }
+        self.store.commit_if_writable().await?;
         self.blocking(|node| node.store.verify_index()).await?;
         let generation = self.store.losses().generation();
         // An unread part may hold the very block that links to a lost one.

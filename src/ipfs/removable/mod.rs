@@ -300,7 +300,7 @@ impl Inner {
         let blame = |error: Error| {
             let is_disk_suspect = apart || mounts::health(&self.location.blocks) != MountHealth::Well;
             match error.kind() {
-                Kind::Io | Kind::Unavailable if is_disk_suspect => (FailureCause::Disk, error),
+                Kind::Io | Kind::Unavailable | Kind::Full if is_disk_suspect => (FailureCause::Disk, error),
                 _ => (FailureCause::Node, error),
             }
         };

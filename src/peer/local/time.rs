@@ -12,8 +12,7 @@ use super::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::runtime::boxed;
-use pinfold_base::runtime::Backoff;
+use pinfold_base::runtime::{boxed, Backoff};
 use pinfold_state::RaftRole;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,7 +113,9 @@ impl LocalPeer {
     pub async fn corrected_time(&self) -> Timestamp {
         let (offsets, _) = self.offsets(self.clocks_in_reach().await);
         let correction = correction(plausible(&offsets));
-        if offsets.len() > 1 {
+        // A tie, as when one of three boards goes off, leaves what was learned before.
+        let is_on_time = offsets.iter().filter(|(_, offset)| *offset > TOLERANCE).count() * 2 < offsets.len();
+        if offsets.len() > 1 && (correction > 0 || is_on_time) {
             self.accounts.clock.correct((correction > 0).then(|| now_plus(correction)));
         }
         if correction < 0 {

@@ -2,6 +2,7 @@
 //! then it serves only what is on its public list, even if it shares everything. All calls block.
 
 use super::PublicNetwork;
+use crate::placement::leftovers::LeftoverList;
 use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::Result;
 use pinfold_state::private_garbage::last_private_garbage;
@@ -22,7 +23,8 @@ impl PublicNetwork {
         if self.local.ipfs().embedded().is_some_and(|node| node.blocks().usage().blocks == 0) {
             self.note_collected(last)?;
         }
-        Ok(self.collected()? == Some(last))
+        Ok(self.collected()? == Some(last)
+            && !LeftoverList::in_folder(self.local.settings.folder.path()).exists()?)
     }
 
     /// Records that the private garbage up to this log index is gone.

@@ -8,7 +8,9 @@ use pinfold_base::types::PublicScope;
 use pinfold_ipfs::PinTask;
 use pinfold_public::PublicRoot;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
-use pinfold_state::tree::{Lookup as _, RestoreLookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
+use pinfold_state::tree::{
+    deleted_files, Lookup as _, RestoreLookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT,
+};
 use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
 
 /// The rules as they are at one moment.
@@ -54,7 +56,7 @@ impl PublicNetwork {
     }
 }
 
-pub(super) fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
+pub fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
     let is_in_use = || has_public_claim(pin, tree) == Ok(true);
     match (scope, pin.mark()) {
         (PublicScope::Off, _) | (_, Some(false)) => false,
@@ -65,7 +67,7 @@ pub(super) fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
 }
 
 /// Whether a pin is in use, and keeps nothing that is private or only in Removed. Mirrors have no say.
-pub fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
+fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
     let mirroring = tree.mirroring()?;
     let has_private = tree.any_user(&pin.cid, |node_path| {
@@ -84,12 +86,15 @@ pub fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     Ok(!has_private
         && (pin.has_open_claim()
             || is_used_whole
-            || is_used && !has_removed && tree.restore_claim(&pin.cid)?.is_none()))
+            || is_used
+                && !has_removed
+                && !deleted_files::are_in(tree, &pin.cid)?
+                && tree.restore_claim(&pin.cid)?.is_none()))
 }
 
 /// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary
 /// file.
-fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
+pub(crate) fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     let shares = ClaimShares::of(tree, pin)?;
     let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
     let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
@@ -111,6 +116,7 @@ fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
 /// Whether any file is in Removed or in a restricted folder, came from one, is being restored, or may be mirrored.
 pub fn has_private_files(tree: &Tree) -> Result<bool> {
     if tree.area(REMOVED)?.files() > 0
+        || deleted_files::are_in_any_pin(tree)?
         || !tree.restores()?.is_empty()
         || !tree.mirroring()?.mirrors.is_empty()
     {

@@ -60,7 +60,8 @@ impl WantedContent for ClusterContent {
         let index = last_private_garbage(&service.local.tree()).ok()??;
         let is_unpinning =
             service.has_any(StatusFilter::parse("unpin_queued,unpinning,unpin_error").ok()?).await.ok()?;
-        (!is_unpinning).then_some(index)
+        // A collection spares leftovers, which may be private.
+        (!is_unpinning && !service.placement.may_have_leftovers()).then_some(index)
     }
 
     async fn swept(&self, garbage: u64) {
@@ -112,8 +113,11 @@ impl WantedContent for ClusterContent {
     }
 
     async fn was_whole(&self, root: &Cid) -> Result<bool> {
-        let (tree, root) = (self.service()?.local.tree(), *root);
-        runtime::unblock(move || tree.has_files(&root)).await
+        let (local, root) = (self.service()?.local.clone(), *root);
+        runtime::unblock(move || {
+            Ok(local.tree().has_files(&root)? || local.tracker().may_have_had(&root.to_bytes())?)
+        })
+        .await
     }
 }
 
@@ -227,7 +231,10 @@ impl PinService {
             return Ok(false);
         }
         // A nested cluster acting as the daemon serves no blocks, and has its own guard.
-        let has_part = self.placement.has_part_of(pin.cid).await == Ok(true);
+        let has_part = match self.placement.has_part_of(pin.cid).await {
+            Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Timeout) => return Err(error),
+            answer => answer == Ok(true),
+        };
         Ok(has_part && local.ipfs.pin_state(&pin.cid).await? == IpfsPin::Unpinned)
     }
 

@@ -3,7 +3,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | here, `options`, `amend` | pinning and unpinning; changing a pin that exists |
+//! | here, `options`, `amend`, `update` | pinning and unpinning; changing a pin that exists; copying its options |
 //! | `requests`, `versions` | requests of the pinning service; names with versions, for mixed clusters |
 //! | `replacement` | replaced pins, which stay until their successors have their copies |
 //! | `parts` | pins that keep the parts of an incomplete upload |
@@ -29,6 +29,7 @@ mod requests;
 pub(crate) mod status;
 pub mod summary;
 pub mod unfetched;
+pub mod update;
 pub mod versions;
 
 pub use dead::UnfetchedRemoval;
@@ -38,7 +39,6 @@ use crate::metrics::MetricsService;
 use crate::network::PublicNetwork;
 use crate::pins::options::{KeptOptions, PinOptions};
 use crate::placement::PlacementService;
-use crate::timers::Timers;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator as allocator;
@@ -46,8 +46,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::must_be_content;
 use pinfold_base::runtime::{self, boxed, Notify};
-use pinfold_state::tree::Viewer;
-use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
+use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,46 +137,6 @@ impl PinService {
             Some(source) => self.updated(cid, source, options).await,
             None => self.prepared(cid, options).await,
         }
-    }
-
-    /// A new pin copied from `source`, except for a name or expiry given in `options`, and the public mark if
-    /// `cid` already has a different one.
-    #[boxed]
-    pub async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
-        let from = self
-            .local
-            .find(&source)?
-            .map(|from| if from.is_only_replaced() { from.without_replacements() } else { from })
-            .ok_or_else(|| Error::not_found(NOT_PINNED))?;
-        if from.kind != PinType::Data {
-            return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));
-        }
-        let mut pin = Pin {
-            cid,
-            // Everybody sees the new pin, and must not learn a private CID from it.
-            pin_update: self.local.tree().shows(&from, &Viewer::Other)?.then_some(source),
-            timestamp: Timestamp::now(),
-            requests: Vec::new(),
-            only_requested: false,
-            ..from
-        };
-        pin.drop_replacement_keys();
-        if pin.mark().is_some() {
-            self.local.catch_up().await?;
-            let differs = |old: &Pin| old.mark().is_some() && old.mark() != pin.mark();
-            if let Some(old) = self.local.find(&cid)?.filter(differs) {
-                pin.set_mark(old.private_mark());
-            }
-        }
-        if !options.name.is_empty() {
-            pin.name.clone_from(&options.name);
-        }
-        if let Some(expiry) = options.expire_at {
-            pin.expire_at = expiry;
-        }
-        check_expiry(&pin)?;
-        Timers(&self.local).copy(source, cid, pin.expire_at.secs).await?;
-        Ok(pin)
     }
 
     /// A pin with defaults filled in, checked, and allocated.

@@ -9,7 +9,7 @@ use pinfold_base::random;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PublicBoard, PublicScope};
 use pinfold_state::replacement::ReplacedClaim;
-use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
+use pinfold_state::{version, Command, Pin, PinRequest, RequestChange, RequestId};
 
 impl PinService {
     /// Adds a pin request, replacing `instead_of` if given. Returns the resulting pin and the request, which
@@ -20,9 +20,10 @@ impl PinService {
     #[boxed]
     pub async fn request(
         &self,
+        client: u16,
         cid: Cid,
         options: &PinOptions,
-        instead_of: Option<RequestId>,
+        mut instead_of: Option<RequestId>,
     ) -> Result<(Pin, PinRequest)> {
         self.local.check_writable()?;
         let mut pin = self.described(cid, options)?;
@@ -33,15 +34,28 @@ impl PinService {
             None => pin = self.placed(pin, None, &[]).await?,
         }
         let request = PinRequest {
-            id: random::id()?,
+            id: PinRequest::id_for(client, random::id()?),
             name: options.name.clone(),
             metadata: options.metadata.clone(),
             created: Timestamp::now(),
             replaced: Timestamp::ZERO,
         };
-        // A repetition adds no request, so ending the one that it repeats would leave none.
-        let instead_of = instead_of
-            .filter(|old| !known.iter().any(|known| known.id == old.id && known.is_repeated_by(&request)));
+        let knows_clients = self.local.cluster_version() >= version::ENDING_MARKS;
+        let is_repeated = |known: &&PinRequest| known.is_repeated_by(&request, knows_clients);
+        if let Some((old, repeated)) = instead_of.zip(known.iter().find(is_repeated)) {
+            // A repetition adds no request, so ending the one that it repeats would leave none. If the old one is
+            // gone, the first attempt has replaced it.
+            let exists = |pin: Pin| {
+                if old.id == 0 {
+                    !pin.only_requested
+                } else {
+                    pin.requests.iter().any(|known| known.id == old.id)
+                }
+            };
+            if repeated.id == old.id || !self.local.find(&old.cid)?.is_some_and(exists) {
+                instead_of = None;
+            }
+        }
         pin.requests = vec![request.clone()];
         let added = Box::new(pin.clone());
         match instead_of.filter(|old| old.cid != cid && self.keeps_replaced()) {
@@ -61,7 +75,7 @@ impl PinService {
             return Ok((pin, request));
         };
         let own = pin.requests.iter().find(|known| known.id == request.id);
-        let kept = own.or_else(|| pin.requests.iter().rfind(|known| known.is_alike(&request)));
+        let kept = own.or_else(|| pin.requests.iter().rfind(is_repeated));
         let kept = kept.cloned().unwrap_or(request);
         Ok((pin, kept))
     }

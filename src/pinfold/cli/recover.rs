@@ -83,7 +83,8 @@ fn verdict(reports: &[SurvivorReport]) -> Option<String> {
     if reports.iter().any(|report| report.survivor.cluster_id != first.survivor.cluster_id) {
         return Some("these peers belong to different clusters and cannot be compared".into());
     }
-    let best = reports.iter().max_by_key(|report| report.freshness())?;
+    let best =
+        reports.iter().filter(|report| !report.is_witness()).max_by_key(|report| report.freshness())?;
     Some(format!("the best survivor is {}", best.folder.display()))
 }
 

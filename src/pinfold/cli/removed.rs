@@ -58,6 +58,9 @@ impl Ctl<'_> {
             (None, Some(word), false) => {
                 self.client.call(&Method::DELETE, &self.removed_address(word)?).map(drop)
             }
+            (None, None, true) if args.limit.is_some() => {
+                Err(Failure::Usage("--empty deletes everything, so it takes no --limit".into()))
+            }
             (None, None, true) if args.search.is_none() => {
                 self.client.call(&Method::POST, "/removed/empty").map(drop)
             }

@@ -1,10 +1,11 @@
-//! Records what the IPFS node holds for this peer before its Raft data is set aside.
+//! Records what the IPFS node holds for this peer, and its secrets, before its Raft data is set aside.
 //!
 //! Failures are only logged, since setting the data aside is also the remedy for damaged data. The node then
 //! keeps its pins.
 
 use super::offline::replayed;
-use pinfold_base::error::Result;
+use pinfold_base::durable;
+use pinfold_base::error::{Error, Result};
 use pinfold_cluster::{FormerCluster, LeftoverList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
@@ -29,6 +30,7 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
         if store::recover::size(data, &StoreOptions::default())?.is_none() {
             return Ok(());
         }
+        keep_vault(folder, data);
         let own = store::open(data)?.0.incarnation();
         let state = replayed(data)?;
         let former = FormerCluster {
@@ -41,5 +43,19 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
     };
     if let Err(error) = record() {
         log::debug!(target: "service", "cannot record what this peer has pinned: {error}");
+    }
+}
+
+/// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.
+pub(super) fn keep_vault(folder: &PeerFolder, data: &Path) {
+    const VAULT: &str = "vault.json";
+    let copied = match std::fs::read(folder.path().join(VAULT)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
+        read => {
+            read.map_err(Error::from).and_then(|secrets| durable::write_private(&data.join(VAULT), &secrets))
+        }
+    };
+    if let Err(error) = copied {
+        log::warn!(target: "service", "cannot keep a copy of {VAULT} with the former cluster's data: {error}");
     }
 }

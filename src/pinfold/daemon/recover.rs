@@ -48,6 +48,10 @@ impl SurvivorReport {
         (self.survivor.last.term, self.survivor.last.index)
     }
 
+    pub fn is_witness(&self) -> bool {
+        self.survivor.members.iter().any(|member| member.peer_id == self.peer && member.witness)
+    }
+
     pub fn others(&self) -> impl Iterator<Item = &Member> {
         self.survivor.members.iter().filter(|m| m.peer_id != self.peer)
     }
@@ -137,6 +141,11 @@ pub fn state_recover(
 ) -> Result<Option<RecoveryOutcome>> {
     let held = hold(folder)?;
     let report = inspect_locked(&held)?;
+    if report.is_witness() {
+        return Err(Error::conflict(here(
+            "a witness has no keys and can admit no board: recover a board with content, or take the pin list \
+             from here with `pinfold state export`")));
+    }
     let alive = reachable_members(report.peer, &report.survivor.members);
     if !alive.is_empty() && !force {
         let all: Vec<String> = alive.iter().map(|(peer, at)| format!("{peer} at {at}")).collect();

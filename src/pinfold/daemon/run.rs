@@ -727,6 +727,7 @@ impl RunningPeer {
             transfer::backup_if_changed(state.clone(), &backups, &data.join("last-export"))?;
             if left {
                 leftovers::record(&folder, &state, &status);
+                leftovers::keep_vault(&folder, &data);
                 rotate::rotate(&data, keep)?;
             }
             Ok(())

@@ -59,7 +59,7 @@ impl Driver {
     pub(super) fn receive(&mut self, sender: PeerId, frame: Frame, out: &mut dyn DriverOutput) -> Result<()> {
         if frame.cluster_id != self.settings.cluster_id {
             // Never reply to a reply, which could loop.
-            if !matches!(frame.body, FrameBody::Recovered { .. }) {
+            if !matches!(frame.body, FrameBody::Recovered { .. } | FrameBody::Removed) {
                 self.notify_recovered(sender, frame.cluster_id, (frame.from, frame.to), out)?;
             }
             return Ok(());

@@ -12,7 +12,7 @@ use crate::message::{self, FrameBody};
 use crate::LOG;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
-use pinfold_state::{recoveries, Applied, Command, RaftId};
+use pinfold_state::{recoveries, Applied, Command, PinChange, RaftId};
 use raft::eraftpb::EntryType;
 
 /// Entries after the recovery point that are searched for user changes. A longer tail is assumed to have one.
@@ -40,7 +40,11 @@ impl Driver {
     ) -> Result<bool> {
         let past = recoveries(&*self.state)?;
         let Some(recovery) = past.iter().find(|r| r.from == cluster_id) else { return Ok(false) };
-        let body = FrameBody::Recovered { into: self.settings.cluster_id, upto: recovery.upto };
+        let body = if self.machine.was_removed_from(cluster_id, from)? {
+            FrameBody::Removed
+        } else {
+            FrameBody::Recovered { into: self.settings.cluster_id, upto: recovery.upto }
+        };
         out.send(&unknown_member(from, sender), from, message::encode_notice(cluster_id, to, from, &body));
         Ok(true)
     }
@@ -103,6 +107,12 @@ fn is_user_change(data: &[u8]) -> bool {
     !data.is_empty()
         && !matches!(
             Command::decode(data),
-            Ok(Command::Member(_) | Command::Version(_) | Command::Trust(_) | Command::Formation(_))
+            Ok(Command::Member(_)
+                | Command::Version(_)
+                | Command::Trust(_)
+                | Command::Formation(_)
+                | Command::Pin(PinChange::Move(_))
+                | Command::Timer(_)
+                | Command::Handover(_))
         )
 }

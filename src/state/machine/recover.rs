@@ -6,13 +6,15 @@
 
 use super::{conf_state_row, member_key, StateMachine, CONF_STATE_KEY, FORMAT, MAX_REMOVED, REMOVED_KEY};
 use crate::store::{record, StateStore, Table};
-use crate::{Applied, Member};
+use crate::{version, Applied, Member};
 use pinfold_base::error::{Kind, Result};
 use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
 
 /// Key of the list of [`Recovery`]s in [`Table::Meta`].
 const RECOVERIES_KEY: &[u8] = b"recoveries";
+/// Key of the Raft ids that each recovered cluster had removed itself.
+const REMOVED_EARLIER_KEY: &[u8] = b"removed-before-recoveries";
 /// How many recoveries are remembered. A board that has missed more needs manual intervention.
 const MAX_RECOVERIES: usize = 16;
 
@@ -31,7 +33,19 @@ pub fn recoveries(store: &dyn StateStore) -> Result<Vec<Recovery>> {
     record::decode(FORMAT, &bytes).map_err(|f| f.into_error("the list of recoveries", Kind::Corrupt))
 }
 
+fn removed_earlier(store: &dyn StateStore) -> Result<Vec<(u64, Vec<u64>)>> {
+    let Some(bytes) = store.get(Table::Meta, REMOVED_EARLIER_KEY)? else { return Ok(Vec::new()) };
+    record::decode(FORMAT, &bytes).map_err(|f| f.into_error("the list of removed peers", Kind::Corrupt))
+}
+
 impl StateMachine {
+    /// Whether a peer was removed from `cluster`, and not just given up when that was recovered.
+    pub fn was_removed_from(&self, cluster: u64, raft_id: u64) -> Result<bool> {
+        Ok(removed_earlier(&*self.store)?
+            .iter()
+            .any(|(from, ids)| *from == cluster && ids.contains(&raft_id)))
+    }
+
     /// Makes `us` the only member and voter, remembers every other Raft id as removed, and writes down what
     /// this state was recovered from.
     ///
@@ -61,6 +75,13 @@ impl StateMachine {
         let (table, key, value) = conf_state_row(&conf);
         debug_assert_eq!(key, CONF_STATE_KEY, "one row holds the configuration");
         txn.put(table, key, Some(value))?;
+        if self.cluster_version() >= version::ENDING_MARKS && !self.removed.is_empty() {
+            let mut earlier = removed_earlier(&*self.store)?;
+            earlier.retain(|(from, _)| past.iter().any(|known| known.from == *from));
+            earlier.push((recovery.from, self.removed.clone()));
+            txn.put(Table::Meta, REMOVED_EARLIER_KEY.to_vec(), Some(record::encode(FORMAT, &earlier)))?;
+        }
+        crate::topology::let_vote(&mut txn, &us.peer_id)?;
         crate::formation::after_recovery(&mut txn)?;
         self.commit(txn)?;
         self.reload()

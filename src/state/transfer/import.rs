@@ -223,6 +223,9 @@ impl<R: Read> PinImport<R> {
                             .write_all(&pinfold_base::types::json::to_vec(&record)?)
                             .context("keeping the file tree in a temporary file")?;
                     }
+                    if crate::tree::transfer::is_only_linked(&bytes) {
+                        return Ok(None);
+                    }
                 }
                 let unknown = &mut self.report.unknown_fields;
                 fields_of(key, &bytes, |name| {

@@ -5,8 +5,8 @@ use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::succession::Arrival;
 use super::{
     fits_at, is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent,
-    LeaderNote, Lookup, Node, NodePath, Op, PlacedBy, PreviewTerms, RemovalOrigin, Retention, DERIVED_IDS,
-    DISCARDED, LINKED, REMOVED, ROOT,
+    LeaderNote, Lookup, Node, NodePath, Op, PlacedBy, PreviewTerms, RemovalOrigin, Retention, Viewer,
+    DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT,
 };
 use crate::codec::to_peer;
 use crate::family::CommandFamily as _;
@@ -85,6 +85,14 @@ impl<'d> TreeEditor<'d> {
         self.guard_mirrors(&op)?;
         match op {
             Op::Mirror(step) => self.mirror(step),
+            Op::UnmarkContent { cid, top } => self.unmark_content(&cid.0, top),
+            Op::NoDeletedFiles { pin, review } => {
+                if self.txn.note(LeaderNote::Review)? == Some(review) {
+                    self.events.push(Event::TrustChanged);
+                    super::deleted_files::forget(self.txn, &pin.0)?;
+                }
+                Ok(())
+            }
             Op::Put { folder, key, entry, rebuilds } => self.put(Node { folder, key, entry }, rebuilds),
             Op::Move { what, folder, key, name, line } => {
                 let path = self.expect_unchanged(what)?;
@@ -429,8 +437,10 @@ impl<'d> TreeEditor<'d> {
             self.restrict(&mut path)?;
             self.check_copies(&path)?;
             self.relink(&path, arrival)?;
-            self.inherit_mark(&path.node)?;
-            self.inherit_offer(&path.node)?;
+            if Viewer::Other.sees(path.node.access()) || !self.txn.speaks(version::ENDING_MARKS)? {
+                self.inherit_mark(&path.node)?;
+                self.inherit_offer(&path.node)?;
+            }
         }
         self.count(&mut path, true, rebuilds)?;
         self.charge(path.node.terms.retention, true)

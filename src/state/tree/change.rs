@@ -175,6 +175,17 @@ pub enum Op {
     ExpectPrivate,
     /// Needs [`version::MIRRORS`].
     Mirror(MirrorStep),
+    /// Ends the public mark that files have on a CID, unless a file outside `top` still shows it. This and the
+    /// next need [`version::ENDING_MARKS`].
+    UnmarkContent {
+        cid: StoredCid,
+        top: EntryId,
+    },
+    /// Notes that a pin holds no deleted file after all, unless another review has been requested.
+    NoDeletedFiles {
+        pin: StoredCid,
+        review: Vec<u8>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -252,6 +263,7 @@ impl Op {
             Op::Claim(_, claim) => claim.check(),
             Op::Restore(step) => step.check(),
             Op::Mirror(step) => step.check(),
+            Op::UnmarkContent { cid, .. } | Op::NoDeletedFiles { pin: cid, .. } => check_cid(&cid.0),
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
             Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
@@ -309,6 +321,7 @@ impl Op {
             | Op::Note { note: LeaderNote::Check | LeaderNote::Paths, .. } => version::CLAIM_CHECKS,
             Op::Actor(_) => version::SUCCESSION,
             Op::Mirror(_) => version::MIRRORS,
+            Op::UnmarkContent { .. } | Op::NoDeletedFiles { .. } => version::ENDING_MARKS,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES
             }

@@ -12,7 +12,7 @@ use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::FORMAT_9;
 use crate::store::record;
 use crate::transaction::{ApplyError, ApplyResult, Transaction};
-use crate::{Command, Pin};
+use crate::{version, Command, Pin};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -260,7 +260,13 @@ impl TreeEditor<'_> {
         }
         self.relabelled.extend(path.node.own_pin());
         self.mark_pins_dirty(&path.node, false);
-        let origin = self.origin_of(&path);
+        let mut origin = self.origin_of(&path);
+        if self.txn.speaks(version::ENDING_MARKS)? {
+            self.unmark(&path.node)?;
+            if let Some(earlier) = path.top().and_then(|top| top.origin.as_ref()) {
+                origin.access.clone_from(&earlier.access);
+            }
+        }
         let mut node = self.detach(path)?;
         node.entry.origin = Some(origin);
         node.entry.terms.claim = Claim::Unpinned(added);

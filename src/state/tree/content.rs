@@ -272,7 +272,10 @@ impl TreeEditor<'_> {
         let mut has_lost_parts = false;
         for (keeper, was_part) in self.dirty_pins.clone() {
             let is_named = !self.txn.naming(&keeper, None, 1)?.is_empty();
-            has_lost_parts |= is_named && was_part;
+            if is_named && was_part {
+                has_lost_parts = true;
+                super::deleted_files::note(self.txn, &keeper)?;
+            }
             if !is_named {
                 self.set_bundle(&keeper, &Bundle::only(keeper))?;
             }

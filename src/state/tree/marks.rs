@@ -2,15 +2,21 @@
 
 use super::apply::TreeEditor;
 use super::{EntryId, Lookup as _, Node, NodePath, Viewer, ROOT};
+use crate::claims::Claims;
 use crate::public::PublicSettings;
-use crate::Event;
+use crate::transaction::ApplyResult;
+use crate::{version, Command, Event};
+use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;
 
 impl TreeEditor<'_> {
     /// Ends the marks and offers on an entry and below it. Returns whether it had a mark itself.
-    pub(super) fn unmark(&mut self, node: &Node) -> Result<bool> {
+    pub(super) fn unmark(&mut self, node: &Node) -> ApplyResult<bool> {
         self.end_offers(node)?;
+        if let Some(cid) = node.own_pin() {
+            self.unmark_content(&cid, node.id)?;
+        }
         let mut publicity = PublicSettings::load(self.txn)?;
         if publicity.entries.is_empty() || !self.txn.has_roles()? {
             return Ok(false);
@@ -34,8 +40,30 @@ impl TreeEditor<'_> {
         Ok(was_marked)
     }
 
+    /// See [`Op::UnmarkContent`](super::Op::UnmarkContent).
+    pub(super) fn unmark_content(&mut self, cid: &Cid, top: EntryId) -> ApplyResult<()> {
+        let Some(pin) = self.txn.pin(cid)?.filter(|pin| pin.mark() == Some(true)) else { return Ok(()) };
+        if !self.txn.speaks(version::ENDING_MARKS)? {
+            return Ok(());
+        }
+        let mut claims = Claims::of(self.txn, pin)?;
+        if claims.shares.files.as_mut().and_then(|files| files.public.take()) != Some(true) {
+            return Ok(());
+        }
+        for id in self.txn.users(cid, None, Command::MAX_BATCH)? {
+            let path = self.indexed(id)?;
+            let is_common =
+                path.area() == ROOT && Viewer::Other.sees(path.access()) && !self.mirroring.covers(&path);
+            if is_common && path.node.cid() == Some(*cid) && path.nodes().all(|node| node.id != top) {
+                return Ok(());
+            }
+        }
+        self.events.extend([claims.store(self.txn)?, Event::TrustChanged]);
+        Ok(())
+    }
+
     /// Ends the marks of an entry that is about to be moved into a private folder from outside.
-    pub(super) fn unmark_if_hidden(&mut self, moved: &NodePath, folder: EntryId) -> Result<()> {
+    pub(super) fn unmark_if_hidden(&mut self, moved: &NodePath, folder: EntryId) -> ApplyResult<()> {
         let to = self.txn.path_to(folder)?.filter(|to| to.area() == ROOT && !Viewer::Other.sees(to.access()));
         let top = |path: &NodePath| path.top().map(|top| top.id);
         if to.is_some_and(|to| top(&to) != top(moved)) {
@@ -49,7 +77,7 @@ impl TreeEditor<'_> {
         &mut self,
         folder: &Node,
         access: Option<&FolderAccess>,
-    ) -> Result<()> {
+    ) -> ApplyResult<()> {
         if Viewer::Other.sees(folder.access()) && !Viewer::Other.sees(access) && self.txn.checks_claims()? {
             self.unmark(folder)?;
         }

@@ -46,6 +46,7 @@ mod bundle;
 mod change;
 mod claim;
 mod content;
+pub mod deleted_files;
 mod departure;
 mod depth;
 mod dormant;

@@ -223,6 +223,9 @@ pub trait Lookup {
 
     /// The permissions of the folder that something came from, or the last ones that it had.
     fn folder_access(&self, origin: &RemovalOrigin) -> Result<Option<FolderAccess>> {
+        if self.speaks(crate::version::ENDING_MARKS)? {
+            return readers::folder_access(self, origin);
+        }
         let folder = self.path_to(origin.folder)?.filter(|folder| !folder.above.is_empty());
         Ok(match folder.as_ref().and_then(|folder| Some((folder, folder.top()?.origin.as_ref()))) {
             Some((folder, None)) if folder.area() == ROOT => folder.access().cloned(),

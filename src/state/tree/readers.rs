@@ -1,6 +1,8 @@
 //! Comparing and intersecting folder permissions.
 
-use super::Viewer;
+use super::{Lookup, RemovalOrigin, Viewer, ROOT};
+use pinfold_base::error::Result;
+use pinfold_base::input::path::Name;
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use std::collections::BTreeMap;
 
@@ -14,6 +16,35 @@ pub fn opens_wider(from: Option<&FolderAccess>, to: Option<&FolderAccess>) -> bo
     let users = named([from, to]).filter(|name| !name.starts_with(FolderAccess::TOKEN));
     let mut viewers = users.map(|user| Viewer::User(user.clone())).chain([Viewer::Other]);
     viewers.any(|viewer| viewer.sees(to) && !viewer.sees(from))
+}
+
+/// Most removed folders that are followed to the live one that they came from.
+const MAX_ORIGINS: usize = 256;
+
+/// See [`Lookup::folder_access`]. A removed folder goes by the folder that it came from, and an earlier version
+/// of a top-level folder by the folder that has its name.
+pub(super) fn folder_access(
+    tree: &(impl Lookup + ?Sized),
+    origin: &RemovalOrigin,
+) -> Result<Option<FolderAccess>> {
+    let (mut origin, mut access, mut is_first) = (origin.clone(), origin.access.clone(), true);
+    for _ in 0..MAX_ORIGINS {
+        if origin.folder == ROOT && origin.replaced {
+            let successor = Name::new(&origin.path).map_or(Ok(None), |name| tree.child(ROOT, &name.key))?;
+            return Ok(narrowed(access, successor.as_ref().and_then(|folder| folder.access())));
+        }
+        let Some(folder) = tree.path_to(origin.folder)? else { break };
+        let later = folder.top().and_then(|top| top.origin.as_deref());
+        let now = match later {
+            Some(later) => later.access.as_ref(),
+            None if folder.area() == ROOT && !folder.above.is_empty() => folder.access(),
+            None => break,
+        };
+        access = if std::mem::take(&mut is_first) { now.cloned() } else { narrowed(access, now) };
+        let Some(later) = later else { break };
+        origin = later.clone();
+    }
+    Ok(access)
 }
 
 /// The intersection of two permissions, with the owner of `then`.

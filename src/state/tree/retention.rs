@@ -8,6 +8,7 @@ use super::{EntryId, Lookup as _, NodePath};
 use crate::roster::Author;
 use crate::transaction::ApplyResult;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// The terms of an entry that is directly in Removed. Serialized as is, so the fields must not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +38,8 @@ impl NodePath {
 }
 
 impl Retention {
+    pub const LONGEST: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
+
     pub(super) fn of(path: &NodePath, is_protected: bool) -> Retention {
         let charge = path
             .above

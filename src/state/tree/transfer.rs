@@ -6,7 +6,7 @@
 
 use super::{
     Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
-    RestoreLookup as _, Retention, StoredCid, Tree, Viewer, REMOVED, ROOT,
+    RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
 };
 use crate::{Pin, PinReader};
 use pinfold_base::clock::Timestamp;
@@ -128,6 +128,9 @@ struct ExportedPin {
     /// Lets a restore turn the plain pin back into a replaced one.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaced_by: Option<String>,
+    /// Only share links keep it. An export lacks those, and a plain pin would show it to everybody.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    only_linked: bool,
 }
 
 /// A pin as a line of an export. An added entry brings its own expiry.
@@ -144,6 +147,7 @@ fn exported(pin: &Pin) -> ExportedPin {
     ExportedPin {
         pin: PinJson { expire_at, only_requested: pin.only_requested, ..pin.to_json() },
         replaced_by: None,
+        only_linked: false,
     }
 }
 
@@ -190,15 +194,19 @@ impl Tree {
             // Removed comes last, and its entries take no settings for previews.
             is_removed |= entry.origin.is_some();
             let mut owns = Vec::new();
-            let mut pinned = Vec::new();
+            let (mut pinned, mut waits) = (Vec::new(), false);
             for cid in entry.pins() {
                 if let Some(pin) = pins.get(&cid)?.filter(|pin| pin.only_requested) {
                     owns.push(StoredCid(cid));
                     pinned.push(pin.timestamp.secs);
+                    waits |= pin.replacements().any(|claim| claim.is_hidden && claim.entry == Some(entry.id));
                 }
             }
             let EntryTerms { claim, min_boards, keep, retention: stay, remnant, dormant, .. } =
                 entry.terms.clone();
+            // An export has no hidden claims, so what waits for its successor in Removed stays until it is deleted.
+            let stay =
+                Retention { keep: waits.then_some(Retention::LONGEST.as_secs()).or(stay.keep), ..stay };
             let stay = Some(stay).filter(|stay| *stay != Retention::default());
             let history = match &mut history {
                 Some(history) => history,
@@ -266,10 +274,14 @@ impl Tree {
                 .transpose()
         };
         let (mut pins, mut last) = (PinReader::new(self.0.clone()).iter().filter_map(shown), None);
+        let (linked, has_links) = (self.clone(), self.is_empty(LINKED) != Ok(true));
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
             let Some(pin) = &last else { return Ok(None) };
-            let mut line = json::to_vec(&exported(pin))?;
+            let only_linked = has_links
+                && !pin.has_open_claim()
+                && !linked.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
+            let mut line = json::to_vec(&ExportedPin { only_linked, ..exported(pin) })?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
                 let (start, mut gap) = (line.len(), FIELD);
@@ -300,6 +312,11 @@ pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
             (end, last) = (Some(offset), line);
         }
     }
+}
+
+/// Whether only share links have kept this pin of an export. Quotes in users' text are escaped.
+pub fn is_only_linked(object: &[u8]) -> bool {
+    memchr::memmem::find(object, br#","only_linked":true"#).is_some()
 }
 
 /// The records in one pin of an export.

@@ -37,6 +37,8 @@ fn a_link_follows_renames_and_versions_and_never_a_namesake() {
     assert!(peer.does(&["share", "ls"]).contains("Archive/2026/plan until"));
     peer.does(&["rm", "Archive/2026"]);
     assert_eq!(shown(), [None, None]);
+    assert_eq!(peer.does(&["share", "ls"]).matches(" until ").count(), 2, "a restore would revive them");
+    peer.does(&["removed", "--empty"]);
     assert_eq!(peer.does(&["share", "ls"]), "");
 }
 

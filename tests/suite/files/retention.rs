@@ -461,3 +461,53 @@ fn without_a_majority_files_can_be_read_and_writes_say_why_not() {
     assert_eq!(peer.does(&["cat", "a"]), "there");
     assert_eq!(peer.dav("PROPFIND a", &[("Depth", "0")], "").status, 207);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn neither_another_user_nor_a_change_of_its_folder_pushes_out_a_removed_file() {
+    let Some((cluster, clock)) = watchful(1, |_| "1GB") else { return };
+    let peer = &cluster.peers[0];
+    let ann = peer.add_user("ann", &[]);
+    peer.does(&["mkdir", "-p", "Family", "Archive/sub", "Papers/sub"]);
+    peer.does(&["quota", "Family", "100B"]);
+    for (path, size) in [("Family/thesis", 60), ("Archive/sub/video", 200), ("Papers/sub/tax", 1)] {
+        peer.put(path, vec![0; size]);
+        ann.dav(peer, &format!("DELETE {path}"), &[], "");
+    }
+    peer.put("Family/draft", [1; 60]);
+    peer.does(&["rm", "Family/draft"]);
+    peer.does(&["mv", "Archive/sub", "Family"]);
+    for folder in ["Family", "Papers"] {
+        peer.does(&["keep", folder, "52w"]);
+    }
+    peer.does(&["rm", "Papers/sub"]);
+    until_looked_at(peer);
+    let before = removed(peer);
+    clock.pass(40 * DAY);
+    until_looked_at(peer);
+    assert_eq!((before.len(), removed(peer)), (5, before));
+}
+
+#[test]
+fn a_removed_folder_keeps_its_copies_beside_a_copy_of_one_file() {
+    let cluster = Cluster::of(2);
+    let peer = &cluster.peers[0];
+    let pin = peer.does(&[
+        "add",
+        "-Q",
+        "-r",
+        "--rmin=2",
+        "--rmax=2",
+        &cluster.local("album", &[("a", "a"), ("b", "b")]),
+    ]);
+    peer.does(&["mkdir", "single"]);
+    peer.does(&["copies", "single", "1"]);
+    peer.does(&["cp", "album/a", "single"]);
+    peer.does(&["rm", "album"]);
+    let other = peer.put("other", "other");
+    peer.does(&["copies", "other", "1"]);
+    let copies =
+        |cid: &str| peer.json("GET", &format!("/allocations/{cid}"))["replication_factor_min"].take();
+    becomes(1, || copies(&other));
+    assert_eq!(copies(&pin), 2);
+}

@@ -391,7 +391,7 @@ fn an_impossible_clock_is_blamed_and_shortens_no_token() {
 
     // A date has no timer, like every duration after all boards have rebooted.
     let soon = pinfold_base::clock::Timestamp::now().plus(std::time::Duration::from_secs(60));
-    cluster.peers[1].does(&["share", "ready", "--until", &soon.to_string()]);
+    cluster.peers[0].does(&["share", "ready", "--until", &soon.to_string()]);
     let links = |peer: &Peer| peer.json("GET", "/links?consistency=strong").as_array().map(Vec::len);
     assert_eq!(links(&cluster.peers[0]), Some(1));
     cluster.peers[1].kill();

@@ -192,3 +192,58 @@ fn the_page_keeps_one_leftover_and_deletes_the_rest() {
     let stored = Vec::from_iter(cids.into_iter().filter(|cid| board.stores(cid)));
     assert_eq!((stored.len(), stored), (1, board.pinned_cids()));
 }
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_file_that_was_restored_meanwhile_is_a_leftover_and_keeps_its_board_a_member() {
+    let mut cluster = Cluster::with(2, board_config);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    home.does(&["peers", "vote", "p1", "off"]);
+    home.wait_voters(1);
+    let cid = store(home, "thesis", 2);
+    far.does(&["rm", "thesis"]);
+    far.stop();
+    home.does(&["removed", "--restore", "thesis"]);
+    home.add_user("ann", &[]);
+    home.stop();
+    let vault = std::fs::read(home.folder.join("vault.json")).unwrap();
+    far.start(&["daemon"]);
+    far.continue_alone();
+    far.does(&["removed", "--empty"]);
+    becomes(false, || far.pinned_cids().contains(&cid));
+    home.rejoin(far);
+    becomes(["thesis"], || leftovers(far));
+    assert_eq!(std::fs::read(home.folder.join("raft.old.0/vault.json")).unwrap(), vault);
+    far.wait_voters(2);
+    far.refuses(&["peers", "rm", "p0"], "pinfold leftovers");
+}
+
+#[test]
+fn a_board_that_shares_everything_withholds_its_leftovers() {
+    let mut cluster = crate::support::public::boards(1, &json!({}));
+    let board = &mut cluster.peers[0];
+    let cid = store(board, "diary", 1);
+    board.stop();
+    board.does(&["state", "cleanup", "-f"]);
+    board.start(&["daemon"]);
+    let stranger = crate::support::public::Stranger::at(&board.go_public("--all"));
+    board.does(&["ipfs", "gc"]);
+    let later = store(board, "poster", 1);
+    becomes(true, || stranger.gets(&later));
+    assert!(!stranger.gets(&cid));
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_recovery_does_not_let_a_removed_board_back_in() {
+    let mut cluster = Cluster::with(3, board_config);
+    let [survivor, dead, removed] = &mut cluster.peers[..] else { panic!("three peers") };
+    removed.stop();
+    survivor.does(&["peers", "rm", "p2"]);
+    survivor.wait_members(2);
+    dead.kill();
+    survivor.continue_alone();
+    removed.spawn(&["daemon"]);
+    removed.wait_end();
+    assert!(removed.folder.join("removed").exists(), "{}", removed.log());
+}

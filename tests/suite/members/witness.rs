@@ -2,8 +2,7 @@
 //! changing into and out of the role, and clusters that are too old to support it.
 
 use crate::support;
-use crate::support::checks::output_text;
-use crate::support::checks::wait_write;
+use crate::support::checks::{output_text, wait_write};
 
 use serde_json::Value;
 use std::time::Duration;
@@ -344,9 +343,10 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
         });
         assert!(!ok(cluster.peers[0].ctl(&["cat", c])).is_empty());
     }
+    cluster.peers[3].stop();
+    cluster.peers[3].refuses(&["state", "recover", "--force"], "a witness has no keys");
     // `--witness` is refused if the configuration disagrees. Clearing the setting makes the peer a voter
     // again.
-    cluster.peers[3].stop();
     witness(&cluster.peers[3], false);
     cluster.peers[3].spawn(&["up", "--witness"]);
     let (ended, _) = cluster.peers[3].wait_end();
@@ -450,4 +450,14 @@ fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
     let (ended, _) = new.wait_end();
     assert_eq!(ended.code(), Some(13), "{}", new.log());
     assert!(new.log().contains("a witness needs version 3"), "{}", new.log());
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_drain_fails_while_no_other_board_has_what_all_should_keep() {
+    let cluster = Cluster::with(2, |n, config| {
+        config["ipfs_connector"]["embedded"]["storage_max"] = ["1GB", "1MB"][n].into()
+    });
+    cluster.peers[0].put("film", crate::support::recovery::noise(1, 2_000_000));
+    cluster.peers[0].refuses(&["drain", "p0"], "no verified copies");
 }

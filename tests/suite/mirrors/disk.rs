@@ -284,3 +284,25 @@ fn a_mirror_that_is_larger_than_any_board_is_spread_over_them() {
     });
     sites.assert_equal();
 }
+
+#[test]
+fn a_relay_does_not_pass_off_what_it_lacks_as_deleted() {
+    let (sites, third) =
+        (Sites::new(&[("a", "first"), ("sub/lost", "the only copy"), ("z", "last")]), Cluster::of(1));
+    let ((harbour, boat), relay) = (sites.boards(), &third.peers[0]);
+    sites.trip();
+    let [to_relay, to_boat] = ["in", "out"].map(|name| third.local(name, &[("mine", "")]));
+    relay.does(&["mirror", "add", "Charts", "--limit=1MB", "--name", &sites.name]);
+    boat.does(&["public", "Charts/sub"]);
+    boat.does(&["mirror", "set", "Charts", "--name", &relay.does(&["mirror", "offer", "Charts"])]);
+    assert_eq!(boat.json("GET", "/files/Charts/sub?format=stat")["public"], Value::Null);
+    assert!(relay.sync_with(&["--assign=Charts", &to_boat]).contains("no version yet"));
+    overwrite(&harbour.folder.join("ipfs"), b"the only copy");
+    harbour.sync_with(&["--assign=Charts", &to_relay]);
+    assert_eq!(
+        [relay.sync(&to_relay), relay.sync(&to_boat), boat.sync(&to_boat)],
+        ["updated", "written", "updated"]
+    );
+    assert_eq!(boat.read("Charts/sub/lost"), "the only copy");
+    assert_eq!(boat.mirror()["skipped"]["first"][0][0], "Charts/sub/lost");
+}

@@ -188,3 +188,16 @@ fn detaching_a_mirror_publishes_nothing_and_hides_nothing() {
     let later = boat.put("poster", "a poster");
     becomes([true, true, false], || [&later, &own[0], &own[1]].map(|cid| stranger.gets(cid)));
 }
+
+#[test]
+fn a_mirror_does_not_revive_the_mark_of_a_removed_file() {
+    let sites = Sites::new(&[("a", "once public")]);
+    let boat = sites.boards().1;
+    let cid = boat.add_bytes("a", "once public", &["--into=Old"]);
+    boat.does(&["cp", "Old/a", "Old/copy"]);
+    boat.does(&["pin", "rm", "--ns", &cid]);
+    boat.does(&["public", &cid]);
+    boat.does(&["rm", "Old"]);
+    sites.trip();
+    assert_eq!(boat.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], "false");
+}

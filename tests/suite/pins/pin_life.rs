@@ -168,6 +168,8 @@ fn a_restart_goes_on(node: Node) {
     let item = peer.json("GET", &format!("/pins/{}?local=true", cids[0]));
     let after = error_of(&item, peer);
     let tried = ["pinning", "pin_queued"].contains(&status_of(&item, peer).as_str());
+    // Only the status of the whole cluster puts its verdict before the error.
+    let before = before.rsplit("Last attempt: ").next().unwrap_or_default();
     assert!(after == before || tried, "{before} / {item}");
     for (content, cid) in missing.iter().zip(&cids) {
         assert_eq!(&fold.put(0, content), cid);

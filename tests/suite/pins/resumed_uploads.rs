@@ -353,3 +353,20 @@ fn where_a_password_is_asked_for_it_is_asked_for_every_piece() {
     assert_eq!(ask(peer, "PATCH", &place, &[piece[0], piece[1], ann], Some(&body)).status, 204);
     assert_eq!(ask(peer, "GET", &place, &[ann], None).status, 200);
 }
+
+#[test]
+fn the_last_piece_of_a_bare_file_fails_if_the_file_is_not_stored() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    peer.does(&["mkdir", "gone"]);
+    let headers = [("Upload-Length", "4"), ("Upload-Metadata", "filename Zg==")];
+    let place = format!(
+        "/{}",
+        ask(peer, "POST", "/uploads?into=gone", &headers, Some(b"")).header("Location").unwrap()
+    );
+    peer.does(&["rm", "gone"]);
+    assert_eq!(
+        [patch(peer, &place, 0, b"data").status, ask(peer, "HEAD", &place, &[], None).status],
+        [404; 2]
+    );
+}

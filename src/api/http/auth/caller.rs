@@ -7,7 +7,6 @@ use super::{Account, LoginState};
 use crate::http::guarded_body::{guarded, BodyGuard};
 use crate::http::{LoggedUser, Response};
 use futures::FutureExt as _;
-use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::password::Password;
@@ -144,7 +143,7 @@ impl Caller {
             }
         }
         Ok(claims.stamp.unwrap_or_default().generation == account.generation()
-            && claims.expires.is_none_or(|at| Timestamp::now().secs < at)
+            && claims.expires.is_none_or(|at| self.logins.accounts.clock.now().secs < at)
             && (matches!(account.password, Password::Plain(_)) || *secret == self.logins.secret()))
     }
 
@@ -157,7 +156,7 @@ impl Caller {
         let epoch = roster.sign_outs.get(&fold(&account.name)).map_or(0, |ended| ended.epoch);
         self.issue(
             account,
-            Some(Timestamp::now().plus(life).secs),
+            Some(self.logins.accounts.clock.now().plus(life).secs),
             Some(Session { id: random::id()?, epoch }),
         )
     }

@@ -4,7 +4,6 @@
 
 use super::caller::LoginProof;
 use super::{Account, Caller};
-use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::password::{Password, PasswordHash};
 use std::collections::BTreeMap;
@@ -48,7 +47,7 @@ impl Caller {
                 ))
             }
         };
-        let wanted = life.map(|life| Timestamp::now().plus(life).secs);
+        let wanted = life.map(|life| self.logins.accounts.clock.now().plus(life).secs);
         self.issue(account, wanted.into_iter().chain(limit).min(), None)
     }
 }

@@ -36,6 +36,8 @@ pub(super) enum ChunkOutcome {
 pub(super) struct Upload {
     length: u64,
     streamed: bool,
+    /// A client of the tus protocol takes the full offset for success. One that sends a form asks for the result.
+    pub(super) is_bare: bool,
     /// Bytes handed to the import so far.
     offset: AtomicU64,
     /// The import's input, locked by the request that feeds it; `None` once no more is needed.
@@ -52,6 +54,7 @@ impl Upload {
         Upload {
             length,
             streamed,
+            is_bare: false,
             offset: AtomicU64::new(0),
             // An empty file has no pieces.
             import: smol::lock::Mutex::new((length > 0).then_some(import)),
@@ -160,6 +163,14 @@ impl Upload {
             None
         };
         smol::future::or(async { Some(self.answered().await) }, late).await
+    }
+
+    /// Once all of a bare file has arrived, waits until it is stored.
+    pub(super) async fn confirm(&self) -> Result<()> {
+        if !self.is_bare || self.offset() < self.length {
+            return Ok(());
+        }
+        self.answered().await.error().cloned().map_or(Ok(()), Err)
     }
 
     /// Waits for the import's result without a time limit.

@@ -187,7 +187,7 @@ impl Files {
         let Some(returning) = &mut step.returning else { return Ok(()) };
         let Some(from) = self.tree.path_to(returning.id)? else { return Ok(()) };
         if from.area() == REMOVED && returning.from.is_none() {
-            self.unmark_added(&from.node).await?;
+            self.end_marks(&from.node).await?;
         }
         if std::mem::take(&mut returning.leaves_remnant) {
             step.ops.extend(self.stage_remnant(&from).await?.0);

@@ -186,8 +186,7 @@ impl RewindPlanner<'_> {
         Ok(if self.returning.contains(&node.id) {
             EntryVerdict::Returns
         } else if self.timeline.is_newer(node) {
-            let is_irreplaceable =
-                !node.is_folder() && !folder.is_surplus && self.timeline.has_lost_predecessor(node)?;
+            let is_irreplaceable = !folder.is_surplus && self.timeline.has_lost_predecessor(node)?;
             if is_irreplaceable {
                 EntryVerdict::Irreplaceable
             } else {
@@ -234,7 +233,7 @@ impl RewindPlanner<'_> {
                 let node = found?.1;
                 match self.verdict(&node, &folder)? {
                     EntryVerdict::Returns => {}
-                    EntryVerdict::Goes if node.is_folder() => {
+                    EntryVerdict::Goes | EntryVerdict::Irreplaceable if node.is_folder() => {
                         open.push(self.inside(&node, &folder, &EntryVerdict::Goes)?)
                     }
                     // The folder did not exist, so neither did an earlier version in it.

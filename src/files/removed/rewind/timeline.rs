@@ -96,6 +96,7 @@ impl<'f> Timeline<'f> {
         let newer_folders = timeline.read_removed(&mut older)?;
         timeline.adopt_folders(older, newer_folders)?;
         timeline.copies.merge_into_originals(&files.tree, &mut timeline.past)?;
+        timeline.check_same_folder(top)?;
         let original = timeline.original(top.node.id)?;
         let place = PastPlace {
             node: top.node.clone(),
@@ -110,6 +111,31 @@ impl<'f> Timeline<'f> {
         };
         timeline.fates.insert(original, PastState::Kept(Rc::new(place)));
         Ok(timeline)
+    }
+
+    /// Rewinding a folder that has taken the place of another would only empty it.
+    fn check_same_folder(&self, top: &NodePath) -> Result<()> {
+        if top.above.is_empty() || top.node.created <= self.time {
+            return Ok(());
+        }
+        let (path, mut is_other) =
+            (top.path(), self.is_newer(&top.node) && self.has_lost_predecessor(&top.node)?);
+        for item in self.files.tree.list(REMOVED) {
+            let item = item?.1;
+            let was_here = |origin: &RemovalOrigin| {
+                origin.at > self.time && format!("{path}/").starts_with(&format!("{}/", origin.path))
+            };
+            is_other |= item.is_folder()
+                && item.created <= self.time
+                && item.origin.as_deref().is_some_and(was_here)
+                && self.files.allowed(item, AccessLevel::Read)?.is_some();
+        }
+        if is_other {
+            return Err(Error::conflict(format!(
+                "{path:?} has been replaced or created again since then: rewind a folder above it"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the entries that are older than the target time, with their former folders.
@@ -267,13 +293,15 @@ impl<'f> Timeline<'f> {
         node.created > self.time && !self.adopted.contains(&node.id)
     }
 
-    /// Whether a newer file replaced one that existed, or may have existed, at the target time and has been
+    /// Whether a newer entry replaced one that existed, or may have existed, at the target time and has been
     /// permanently deleted.
     pub(super) fn has_lost_predecessor(&self, file: &Node) -> Result<bool> {
         if file.line == file.id || self.copied_lines.contains(&file.line) || is_clutter(&file.name) {
             return Ok(false);
         }
-        let versions = self.files.tree.versions(file.line)?;
+        let mut versions = self.files.tree.versions(file.line)?;
+        let is_unpinned = |version: &Node| version.terms.claim.is_unpinned() && version.created <= self.time;
+        versions.retain(|version| !is_unpinned(version));
         Ok(
             match versions
                 .iter()
@@ -283,7 +311,7 @@ impl<'f> Timeline<'f> {
                 Some(last) => {
                     last.origin.as_ref().is_some_and(|origin| origin.replaced && origin.at <= self.time)
                 }
-                None => self.files.tree.node(file.line)?.is_none(),
+                None => self.files.tree.node(file.line)?.is_none_or(|first| is_unpinned(&first)),
             },
         )
     }

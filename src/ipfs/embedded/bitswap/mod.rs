@@ -43,8 +43,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_net::Host;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::Arc;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 /// The protocol, as negotiated per stream.

@@ -47,6 +47,10 @@ impl LossRecord {
         LossRecord { leaf, location: Some(location.to_bytes()) }
     }
 
+    pub(super) fn has_location(&self) -> bool {
+        self.location.is_some()
+    }
+
     pub(super) fn is_at(&self, location: BlockLocation) -> bool {
         self.location == Some(location.to_bytes())
     }
@@ -122,6 +126,10 @@ impl LossTracker {
     pub(crate) fn is_unlisted(&self, hash: &Hash) -> bool {
         let unlisted = self.unlisted.lock();
         unlisted.len() >= MAX_UNLISTED || unlisted.contains(hash)
+    }
+
+    pub(crate) fn unlisted_count(&self) -> u64 {
+        self.unlisted.lock().len() as u64
     }
 
     pub(crate) fn has_unlisted(&self) -> bool {
@@ -250,6 +258,11 @@ impl BlockStore {
                 self.losses().unlisted.lock().remove(&hash);
             }
         }
+    }
+
+    /// On a disk that refuses writes, damaged copies must stop counting all the same.
+    pub(crate) async fn commit_if_writable(&self) -> Result<()> {
+        self.commit().await.or_else(|error| if self.losses().has_unlisted() { Ok(()) } else { Err(error) })
     }
 
     /// Records that every block that a pin lacks is on the list.

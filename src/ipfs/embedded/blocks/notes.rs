@@ -18,6 +18,8 @@ pub(super) const DELETED: &[u8] = b"deleted/";
 pub(super) const UNREAD: u64 = u64::MAX;
 /// Set by any damage, until a collection has found all wanted content whole.
 pub(super) const AFTER_DAMAGE: &[u8] = b"after-damage";
+/// Its value while every block that the damage has cost is on the list of lost ones.
+pub(super) const ALL_LISTED: &[u8] = b"listed";
 /// Set by damage that may have cost blocks which are not listed as lost, until the pins have been searched.
 pub(super) const SEARCH_DUE: &[u8] = b"search-due";
 /// The time and a description of the last damage to a whole file.
@@ -48,6 +50,10 @@ pub(super) fn incident(what: &str) -> [MetaWrite; 3] {
 }
 
 impl Shared {
+    pub(super) fn may_have_unlisted_losses(&self) -> Result<bool> {
+        Ok(self.note(AFTER_DAMAGE)?.is_some_and(|value| value != ALL_LISTED))
+    }
+
     pub(super) fn note(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let txn = self.tables.read()?;
         Ok(self.tables.meta.get(&txn, key).map_err(lmdb("reading the block index"))?.map(<[u8]>::to_vec))
@@ -86,6 +92,11 @@ impl BlockStore {
     /// Whether incomplete content may be the result of damage.
     pub(crate) fn is_after_damage(&self) -> Result<bool> {
         Ok(self.shared.note(AFTER_DAMAGE)?.is_some())
+    }
+
+    /// Whether a block that is not listed as lost may have been here all the same.
+    pub(crate) fn may_have_unlisted_losses(&self) -> Result<bool> {
+        self.shared.may_have_unlisted_losses()
     }
 
     /// Clears [`BlockStore::is_after_damage`], unless blocks are still lost.

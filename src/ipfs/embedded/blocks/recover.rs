@@ -10,16 +10,16 @@
 //! does not know is scanned too, and is deleted only if the store has deleted it before.
 
 use super::accounts::SegmentUsage;
-use super::digest;
 use super::dir_handle::DirHandle;
 use super::env::{lmdb, Tables};
 use super::listing::Listing;
+use super::lost::LossRecord;
 use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED, SEARCH_DUE, UNREAD};
 use super::progress::OpeningStep;
 use super::readers::Reader;
-use super::segment::{name_of, Record, Segment, SegmentScan, FILE_HEADER};
+use super::segment::{name_of, Record, Segment, SegmentScan, FILE_HEADER, MAX_DAMAGED};
 use super::writer::{BlockWriter, MARK};
-use super::{rebuild, Shared};
+use super::{digest, rebuild, Shared};
 use pinfold_base::error::{Context, Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -202,7 +202,9 @@ impl TailSegment {
                 records.push(record);
                 Ok(())
             })?;
-            if scan.is_readable() {
+            // Without an index, a damaged last record cannot be told from a torn one.
+            let is_damaged = found.mark == (0, 0) && !scan.damaged.is_empty();
+            if scan.is_readable() && !is_damaged {
                 let length = segment.size()?;
                 if scan.skipped > 0 {
                     found.notes.push(notes::flag(AFTER_DAMAGE));
@@ -238,7 +240,7 @@ impl TailSegment {
                 found.lengths.insert(number, scan.end);
                 return Ok(TailSegment { segment, end: scan.end, records });
             }
-            found.suspect(number, Some("cannot be read to its end"));
+            found.suspect(number, (!is_damaged).then_some("cannot be read to its end"));
         }
         let next = number.checked_add(1).ok_or_else(|| {
             Error::corrupt(format!(
@@ -273,12 +275,13 @@ impl BlockWriter {
             shared.losses.request_search();
         }
         writer.write_notes(&found.notes)?;
-        let mut examined = Vec::new();
+        let (mut examined, mut damaged) = (Vec::new(), Vec::new());
         for (number, length) in found.lengths.range(..newest) {
             let Some(from) = found.unindexed_from(*number) else { continue };
             writer.hold_mark(Some(found.mark.max((*number, from))));
             let scan = writer.read_through(*number, from, newest)?;
             let (end, is_readable) = (scan.end, scan.is_readable());
+            damaged.extend(scan.damaged.into_iter().take(MAX_DAMAGED - damaged.len()));
             if !is_readable {
                 // Before the mark passes the file, or a crash would leave the unread part looking like
                 // garbage.
@@ -308,6 +311,9 @@ impl BlockWriter {
         writer.hold_mark(None);
         writer.commit()?;
         writer.list_losses(&(&found.suspect | &found.unopened))?;
+        writer.record_lost(
+            damaged.iter().map(|record| (record.hash, LossRecord::at(record.at, record.is_leaf))).collect(),
+        )?;
         writer.write_notes(&examined)?;
         for missing in found.suspect.iter().filter(|number| !found.lengths.contains_key(number)) {
             writer.drop_segment(*missing)?;

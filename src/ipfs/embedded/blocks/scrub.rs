@@ -24,7 +24,7 @@ impl BlockStore {
     /// number and how many blocks it has; `None` after the last.
     pub(crate) async fn scrub_file(&self, previous: u32, pace: Pace) -> Result<Option<(u32, u64)>> {
         let _paused = self.pause_migration().await;
-        self.commit().await?;
+        self.commit_if_writable().await?;
         let store = self.clone();
         let Some((number, account)) = runtime::unblock(move || store.begin_file_after(previous)).await?
         else {
@@ -59,7 +59,7 @@ impl BlockStore {
     }
 
     /// Reads blocks again, since they may only have been moved or collected. Fails unless the damaged ones
-    /// have left the index, since the scrub would otherwise report no damage.
+    /// have been recorded, since the scrub would otherwise report no damage.
     async fn list_damaged(&self, suspects: Vec<Entry>) -> Result<()> {
         let store = self.clone();
         let if_damaged = move |entry: Entry| match store.verify(&Cid::new_v1(RAW, entry.record.hash)).err()? {
@@ -69,8 +69,10 @@ impl BlockStore {
         let damaged =
             runtime::unblock(|| suspects.into_iter().filter_map(if_damaged).collect::<Result<Vec<_>>>())
                 .await?;
-        self.commit().await?;
-        if damaged.iter().any(|entry| self.shared.index.is_current(entry)) {
+        self.commit_if_writable().await?;
+        if damaged.iter().any(|entry| {
+            self.shared.index.is_current(entry) && !self.losses().is_unlisted(&entry.record.hash)
+        }) {
             return Err(Error::io("a damaged block cannot be listed as lost: check the disk"));
         }
         Ok(())

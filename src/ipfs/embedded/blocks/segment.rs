@@ -41,6 +41,8 @@ const MAX_HASH: usize = 84;
 /// Small records are combined into writes of about this size. Large blocks are written without copying.
 const WRITE_BUFFER: usize = 256 * 1024;
 
+/// Most damaged records whose places a recovery remembers.
+pub(super) const MAX_DAMAGED: usize = 10_000;
 /// The unit of `st_blocks` in stat(2).
 const STAT_BLOCK: u64 = 512;
 /// Hole punching frees only whole pages of this size.
@@ -151,13 +153,15 @@ pub(super) struct SegmentScan {
     pub(super) skipped: u64,
     /// The stretches between intact records in which a read has failed.
     pub(super) unread: Vec<Range<u64>>,
+    /// Records that have their header, but whose data fails its hash.
+    pub(super) damaged: Vec<Record>,
     /// Whether a read has failed since `end`.
     has_failed: bool,
 }
 
 impl SegmentScan {
     fn starting_at(offset: u64) -> SegmentScan {
-        SegmentScan { end: offset, skipped: 0, unread: Vec::new(), has_failed: false }
+        SegmentScan { end: offset, skipped: 0, unread: Vec::new(), damaged: Vec::new(), has_failed: false }
     }
 
     pub(super) fn is_readable(&self) -> bool {
@@ -462,11 +466,13 @@ impl Segment {
         let (end, mut scan) = (self.size()?.min(range.end), SegmentScan::starting_at(range.start));
         let mut read_twice_until = 0;
         loop {
+            let known_damage = scan.damaged.len();
             let record = self.next_intact_record(end, &mut scan)?;
             let gap = scan.end..record.map_or(end, |record| record.span().start);
             let has_failed = std::mem::take(&mut scan.has_failed);
             if !gap.is_empty() && gap.end > read_twice_until {
                 read_twice_until = gap.end;
+                scan.damaged.truncate(known_damage);
                 self.evict_range(gap.start / PAGE * PAGE..gap.end.next_multiple_of(PAGE));
                 continue;
             }
@@ -477,11 +483,24 @@ impl Segment {
         }
     }
 
+    /// The record at `offset`, unless a hole shows that it was collected.
+    fn damaged_record_at(&self, offset: u64, end: u64) -> Option<Record> {
+        let mut mark = [0; 8];
+        self.file.read_exact_at(&mut mark, offset).ok().filter(|()| self.mark == Some(mark))?;
+        let (hash, at, next) = self.header_at(offset, end).ok()??;
+        let hole = rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Hole(offset)).unwrap_or(end);
+        let is_leaf = self.read(&hash, at).is_ok_and(|data| is_bare_data(&data, data.len()));
+        (hash.code() != 0 && hole >= next.min(end)).then_some(Record { hash, at, is_leaf })
+    }
+
     fn next_intact_record(&self, end: u64, scan: &mut SegmentScan) -> Result<Option<Record>> {
         let mut offset = scan.end;
         while offset < end {
             if let Some(record) = self.unless_bad(self.intact_record_at(offset, end), scan)?.flatten() {
                 return Ok(Some(record));
+            }
+            if scan.damaged.len() < MAX_DAMAGED {
+                scan.damaged.extend(self.damaged_record_at(offset, end));
             }
             offset = self.next_record(offset + 8, end, scan)?;
         }

@@ -15,7 +15,7 @@ use super::digest::{DigestedTable, SummedTxn};
 use super::free_space::WritePurpose;
 use super::index::IndexUpdate;
 use super::lost::{self, LossRecord};
-use super::notes::{MetaWrite, AFTER_DAMAGE};
+use super::notes::{MetaWrite, AFTER_DAMAGE, ALL_LISTED};
 use super::pin_rows::Barrier;
 use super::segment::{name_of, record_len, BlockLocation, Record, Segment, FILE_HEADER};
 use super::{Durability, Entry, Hash, LeaseId, Shared};
@@ -473,7 +473,8 @@ impl BlockWriter {
 
     fn fail(&mut self, error: Error) -> Error {
         log::error!("{error}: the block store refuses all further writes");
-        self.shared.record_write_error(&error);
+        // Even after a full disk, only reopening the store ends this.
+        self.shared.record_write_error(&Error::io(error.message()));
         self.failed = Some(error.clone());
         error
     }
@@ -573,6 +574,9 @@ impl BlockWriter {
         let mark = self.held_mark.unwrap_or((self.segment.number, self.end));
         let arrived =
             if self.shared.losses.count() > 0 { self.shared.index.uncommitted_hashes() } else { Vec::new() };
+        let is_all_listed = !lost.is_empty()
+            && lost.iter().all(|(_, loss)| loss.has_location())
+            && !self.shared.may_have_unlisted_losses()?;
         let (mut repaired, mut sum) = (0, 0);
         self.shared.tables.change("writing the block index", |tables, txn| {
             for (key, row) in pins {
@@ -593,7 +597,11 @@ impl BlockWriter {
                 index.set(DigestedTable::Meta, &lost::key_of(&hash.to_bytes()), Some(&loss.encode()))?;
             }
             if !lost.is_empty() {
-                index.set(DigestedTable::Meta, AFTER_DAMAGE, Some(b""))?;
+                index.set(
+                    DigestedTable::Meta,
+                    AFTER_DAMAGE,
+                    Some(if is_all_listed { ALL_LISTED } else { b"" }),
+                )?;
             }
             if dismisses {
                 index.delete_range(DigestedTable::Meta, lost::KEYS)?;

@@ -178,7 +178,8 @@ async fn reach_remains(
     root: Cid,
     wanted: &dyn WantedContent,
 ) -> Result<(DagWalk, bool)> {
-    let (mut is_damaged, was_whole) = (false, wanted.was_whole(&root).await?);
+    let (mut is_damaged, was_whole, reader) = (false, wanted.was_whole(&root).await?, store.clone());
+    let may_be_unlisted = was_whole && runtime::unblock(move || reader.may_have_unlisted_losses()).await?;
     live.begin(root);
     loop {
         let (walk, missing) = follow(store, live).await;
@@ -193,7 +194,7 @@ async fn reach_remains(
         let (is_lost, may_hide) = judge_missing(store, cid).await?;
         // A root that was never here is no sign of damage.
         is_damaged |= is_lost || was_whole || cid != root;
-        if may_hide && (is_lost || was_whole) {
+        if may_hide && (is_lost || may_be_unlisted) {
             live.arrived(&cid, &repaired(store, cid, root, "collected").await?)?;
         }
     }

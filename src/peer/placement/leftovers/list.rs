@@ -3,11 +3,11 @@
 //! Each [`FormerCluster`] line is followed by that cluster's pins. Pins after a damaged line are attributed
 //! to an unknown cluster, so only an admin can delete them.
 
+use super::inherited::claims_of;
 use cid::Cid;
-use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::lookup;
 use pinfold_base::types::json;
+use pinfold_base::{durable, lookup};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::tree::{Lookup as _, Tree, Viewer, ROOT};
 use pinfold_state::{recoveries, Applied, Pin, PinReader, RaftId, StateMachine};
@@ -57,12 +57,14 @@ pub(super) struct FormerPin {
     pub name: String,
     /// Whether every user could see it.
     pub is_common: bool,
+    /// See [`claims_of`]. Releases before 0.28 did not record it.
+    pub claims: Option<u64>,
     pub cluster: Option<FormerCluster>,
 }
 
 impl FormerPin {
     pub(super) fn unknown(cid: Cid) -> Self {
-        FormerPin { cid, name: String::new(), is_common: false, cluster: None }
+        FormerPin { cid, name: String::new(), is_common: false, claims: None, cluster: None }
     }
 
     fn described(pin: Pin, tree: &Tree) -> Result<Self> {
@@ -75,14 +77,15 @@ impl FormerPin {
             }
             Ok(false)
         })?;
-        Ok(FormerPin { cid: pin.cid, name: shortest.unwrap_or(pin.name), is_common, cluster: None })
+        let claims = Some(claims_of(&pin, tree)?);
+        Ok(FormerPin { cid: pin.cid, name: shortest.unwrap_or(pin.name), is_common, claims, cluster: None })
     }
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Line {
-    Pin { cid: String, name: String, common: bool },
+    Pin { cid: String, name: String, common: bool, claims: Option<u64> },
     Cluster { format: u8, cluster: Option<FormerCluster> },
 }
 
@@ -120,7 +123,7 @@ impl LeftoverList {
         }))
     }
 
-    pub(super) fn exists(&self) -> Result<bool> {
+    pub(crate) fn exists(&self) -> Result<bool> {
         lookup::exists(&self.0)
     }
 
@@ -148,12 +151,15 @@ impl LeftoverList {
     fn write(&self, out: &mut dyn Write, pins: impl Iterator<Item = Result<FormerPin>>) -> Result<()> {
         let (mut out, mut current) = (BufWriter::new(out), None);
         for pin in pins {
-            let FormerPin { cid, name, is_common, cluster } = pin?;
+            let FormerPin { cid, name, is_common, claims, cluster } = pin?;
             let heading = (current.replace(cluster) != Some(cluster))
                 .then_some(Line::Cluster { format: FORMAT, cluster });
-            for line in
-                heading.into_iter().chain([Line::Pin { cid: cid.to_string(), name, common: is_common }])
-            {
+            for line in heading.into_iter().chain([Line::Pin {
+                cid: cid.to_string(),
+                name,
+                common: is_common,
+                claims,
+            }]) {
                 // The line break comes first, to end a line that a power cut has torn.
                 out.write_all(&[b"\n", json::to_vec(&line)?.trim_ascii_end()].concat())
                     .context(self.0.display())?;
@@ -170,11 +176,12 @@ impl LeftoverList {
         };
         let mut parse = move |line: std::io::Result<Vec<u8>>| {
             match serde_json::from_slice(&line.context(&path)?) {
-                Ok(Line::Pin { cid, name, common }) => {
+                Ok(Line::Pin { cid, name, common, claims }) => {
                     return Ok(cid.parse().ok().map(|cid| FormerPin {
                         cid,
                         name,
                         is_common: common,
+                        claims,
                         cluster: current,
                     }))
                 }

@@ -37,6 +37,7 @@ use report::Undecided;
 use std::collections::HashSet;
 use std::hash::RandomState;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,12 +75,21 @@ pub(super) struct Leftovers {
     /// The hash key for the handles of listed leftovers, so that a handle reveals nothing about a private
     /// CID.
     handles: RandomState,
+    /// Whether the node has been searched for untracked pins since the start.
+    was_searched: AtomicBool,
 }
 
 impl Leftovers {
     pub(super) fn new(folder: &Path) -> Arc<Self> {
-        let (list_lock, settled, undecided, handles) = Default::default();
-        Arc::new(Leftovers { list: LeftoverList::in_folder(folder), list_lock, settled, undecided, handles })
+        let (list_lock, settled, undecided, handles, was_searched) = Default::default();
+        Arc::new(Leftovers {
+            list: LeftoverList::in_folder(folder),
+            list_lock,
+            settled,
+            undecided,
+            handles,
+            was_searched,
+        })
     }
 
     fn is_settled(&self, cid: &Cid) -> bool {
@@ -130,6 +140,10 @@ impl PlacementService {
             Ok(WantedRoot { cid: pin.cid, mode: PinMode::Recursive, place: WantedWhere::Elsewhere })
         };
         Ok(self.leftovers.pages()?.map_ok(move |page| stream::iter(page).map(root)).try_flatten().boxed())
+    }
+
+    pub(crate) fn may_have_leftovers(&self) -> bool {
+        !self.leftovers.was_searched.load(Ordering::SeqCst) || self.leftovers.list.exists() != Ok(false)
     }
 
     fn is_tracked(&self, cid: &Cid) -> Result<bool> {
@@ -236,7 +250,11 @@ impl PlacementService {
         for group in pins.chunk_by(|one, other| one.cluster == other.cluster) {
             let was_known =
                 group[0].cluster.map_or(Ok(false), |former| former.is_continued_by(cluster_id, state))?;
-            if was_known { &mut deleted } else { &mut unknown }.extend(group.iter().map(|pin| pin.cid));
+            if was_known {
+                deleted.extend(group.iter().map(|pin| pin.cid));
+            } else {
+                unknown.extend(group);
+            }
         }
         deleted.extend(self.inherited_among(unknown).await);
         Ok(deleted)
@@ -263,7 +281,6 @@ impl PlacementService {
 pub(super) struct LeftoverWorker {
     service: Arc<PlacementService>,
     backoff: Backoff,
-    has_searched: bool,
     /// The applied index at which only an admin's decision was left.
     idle_at: Option<u64>,
 }
@@ -273,7 +290,7 @@ impl LeftoverWorker {
         LeftoverWorker {
             service: service.clone(),
             backoff: Backoff::new(MIN_PAUSE, MAX_PAUSE),
-            has_searched: false,
+
             idle_at: None,
         }
     }
@@ -286,8 +303,8 @@ impl Worker for LeftoverWorker {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        let PlacementService { local, leftovers, .. } = &*self.service;
-        if self.has_searched && leftovers.list.exists() == Ok(false) {
+        let local = &self.service.local;
+        if !self.service.may_have_leftovers() {
             return std::future::pending().await;
         }
         let mut is_due = last.is_none();
@@ -302,9 +319,10 @@ impl Worker for LeftoverWorker {
     }
 
     async fn work(&mut self) -> Result<()> {
-        if !self.has_searched {
+        let was_searched = &self.service.leftovers.was_searched;
+        if !was_searched.load(Ordering::SeqCst) {
             self.service.find_leftovers().await?;
-            self.has_searched = true;
+            was_searched.store(true, Ordering::SeqCst);
         }
         let applied = self.service.local.state.applied().index;
         let report = self.service.settle_leftovers(Deletion::None).await?;

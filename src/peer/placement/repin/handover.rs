@@ -15,6 +15,7 @@ use futures::TryStreamExt as _;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_allocator::repin;
+use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
@@ -89,7 +90,7 @@ impl Handover<'_> {
         Ok(())
     }
 
-    /// Takes pins allocated to other peers, and returns the ones that no holder has whole and that the
+    /// Returns the pins that no other holder has whole and that the
     /// leaving peer has blocks of.
     async fn last_copies_among(&self, cids: &[Cid]) -> Result<Vec<Cid>> {
         let copies = self.service.whole_copies(cids, self.peer).await?.into_iter();
@@ -158,6 +159,17 @@ fn progress(through: u64, unread: u64, waiting: PendingCounts) -> MoveProgress {
 }
 
 impl PlacementService {
+    /// Returns when `peer` has the only copy of none of these pins.
+    #[boxed]
+    pub(super) async fn hand_over_last_copies(self: &Arc<Self>, peer: PeerId, cids: &[Cid]) -> Result<()> {
+        let mut handover = Handover { service: self, peer, tell: &|_| {}, verified: 0, unread: 0 };
+        for page in cids.chunks(PAGE) {
+            let last_copies = handover.last_copies_among(page).await?;
+            handover.check(last_copies).await?;
+        }
+        Ok(())
+    }
+
     /// Returns when everything that `peer` holds has verified copies on other boards, however long that
     /// takes.
     ///
@@ -170,6 +182,11 @@ impl PlacementService {
         peer: PeerId,
         tell: &(dyn Fn(MoveProgress) + Sync),
     ) -> Result<()> {
+        if self.boards_with_leftovers(0).await.iter().any(|board| board.peer == peer.to_string()) {
+            return Err(Error::conflict(here(
+                "it has the only copies of leftovers: keep or delete those first, with `pinfold leftovers`",
+            )));
+        }
         // While the cluster is too old to move pins, the check below is all that can be done.
         if self.local.can_reallocate().is_ok() {
             let service = self.clone();

@@ -32,6 +32,24 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
+fn a_rebuilt_index_lists_a_rotten_block_and_takes_it_back() {
+    for rotten in [30, 69] {
+        let (folder, files) = closed_store();
+        let path = folder.path().join(segment::name_of(files[rotten]));
+        let good = std::fs::read(&path).unwrap();
+        let at = good.windows(2_000).rposition(|data| data == blocks()[rotten].1).unwrap();
+        edit(&path, |bytes| bytes[at + 100] ^= 1);
+        std::fs::remove_file(folder.path().join("data.mdb")).unwrap();
+        let store = BlockStore::open(config(folder.path())).unwrap();
+        assert_eq!((unreadable(&store), store.losses().count()), (vec![rotten], 1));
+        assert_eq!(store.may_have_unlisted_losses(), Ok(true));
+        std::fs::write(&path, good).unwrap();
+        block_on(store.compact()).and(block_on(store.reread(&drop))).unwrap();
+        assert_eq!((unreadable(&store), store.losses().count()), (Vec::new(), 0));
+    }
+}
+
+#[test]
 fn a_damaged_block_file_costs_only_the_blocks_that_are_gone_and_is_read_when_it_is_back() {
     type Damage = (&'static str, fn(&Path), fn(&[usize]) -> &[usize]);
     let kinds: [Damage; 8] = [

@@ -106,12 +106,20 @@ impl BlockWriter {
     }
 
     pub(super) fn record_missing(&mut self, hashes: Vec<Hash>) -> Result<()> {
+        self.record_lost(hashes.into_iter().map(|hash| (hash, LossRecord::default())).collect())
+    }
+
+    /// Lists blocks as lost, unless they are stored or listed.
+    pub(in crate::embedded::blocks) fn record_lost(&mut self, blocks: Vec<(Hash, LossRecord)>) -> Result<()> {
         self.usable()?;
         self.commit()?;
-        let mut lost = Vec::new();
-        for hash in hashes.into_iter().collect::<HashSet<_>>() {
-            if self.shared.find(&hash)?.is_none() && self.shared.loss_of(&hash)?.is_none() {
-                lost.push((hash, LossRecord::default()));
+        let (mut lost, mut seen) = (Vec::new(), HashSet::new());
+        for (hash, loss) in blocks {
+            if seen.insert(hash)
+                && self.shared.find(&hash)?.is_none()
+                && self.shared.loss_of(&hash)?.is_none()
+            {
+                lost.push((hash, loss));
             }
         }
         if lost.is_empty() {

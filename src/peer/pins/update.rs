@@ -1,0 +1,79 @@
+//! The pin that `pin update` makes from the options of another.
+
+use super::amend::keep_alive;
+use super::options::PinOptions;
+use super::{check_expiry, PinService, NOT_PINNED};
+use crate::network::policy::has_public_claim;
+use crate::timers::Timers;
+use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::boxed;
+use pinfold_base::types::PinType;
+use pinfold_state::tree::Viewer;
+use pinfold_state::{ClaimShares, Pin};
+
+/// An update does not shorten the life of a claim that its target has already, unless it names an expiry.
+pub fn keep_later_expiry(pin: &mut Pin, old: &Pin, options: &PinOptions) {
+    let mode = pin.mode;
+    if options.expire_at.is_none() {
+        keep_alive(pin, old);
+    }
+    pin.mode = mode;
+}
+
+impl PinService {
+    /// A new pin copied from `source`, except for a name or expiry given in `options`.
+    #[boxed]
+    pub async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
+        self.local.catch_up().await?;
+        let (tree, target) = (self.local.tree(), self.local.find(&cid)?);
+        let record = self.local.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
+        if record.kind != PinType::Data {
+            return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));
+        }
+        let is_shown = tree.shows(&record, &Viewer::Other)?;
+        let mark = if is_shown {
+            self.updated_mark(&record, target.as_ref())?
+        } else {
+            target.is_none().then_some(false)
+        };
+        let mut pin = Pin {
+            cid,
+            // Everybody sees the new pin, and must not learn a private CID from it.
+            pin_update: is_shown.then_some(source),
+            timestamp: Timestamp::now(),
+            requests: Vec::new(),
+            only_requested: false,
+            ..if record.is_only_replaced() { record.without_replacements() } else { record }
+        };
+        pin.drop_replacement_keys();
+        pin.metadata.retain(|_, _| is_shown);
+        pin.set_mark(mark);
+        if !options.name.is_empty() {
+            pin.name.clone_from(&options.name);
+        }
+        pin.expire_at = options.expire_at.unwrap_or(pin.expire_at);
+        if let Some(old) = self.local.find_plain(&cid)?.filter(|old| !old.only_requested) {
+            keep_later_expiry(&mut pin, &old, options);
+        }
+        check_expiry(&pin)?;
+        Timers(&self.local).copy(source, cid, pin.expire_at.secs).await?;
+        Ok(pin)
+    }
+
+    /// A public mark passes on only from the claim that is updated, and only while it is in force.
+    fn updated_mark(&self, source: &Pin, target: Option<&Pin>) -> Result<Option<bool>> {
+        let tree = self.local.tree();
+        let is_public = match ClaimShares::of(&tree, source)?.pin {
+            Some(plain) => plain.public == Some(true),
+            None => has_public_claim(source, &tree)?,
+        };
+        let mark = source.mark().filter(|mark| is_public || !mark);
+        let Some(target) = target.filter(|target| mark.is_some() && target.mark() != mark) else {
+            return Ok(mark);
+        };
+        let has_own = target.mark().is_some() || mark == Some(true) && !tree.shows(target, &Viewer::Other)?;
+        Ok(if has_own { target.private_mark() } else { mark })
+    }
+}

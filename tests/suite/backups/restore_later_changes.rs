@@ -1,0 +1,129 @@
+//! A restore into a cluster whose claims, sharing or users have changed since the backup.
+
+use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::logins::{opened, Login};
+use pinfold_base::clock::Timestamp;
+
+fn back_up(cluster: &Cluster) -> String {
+    let backup = cluster.local("backup", &[]);
+    cluster.peers[0].does(&["backup", "--content", &backup]);
+    backup
+}
+
+fn delete(board: &Peer, path: &str) {
+    board.does(&["rm", path]);
+    board.does(&["removed", "--empty"]);
+}
+
+#[test]
+fn a_weaker_claim_does_not_stand_in_for_the_saved_one() {
+    let cluster = Cluster::of(1);
+    let (board, plain) = (&cluster.peers[0], cid_of(1));
+    board.does(&["pin", "add", "--ns", &plain]);
+    board.add_bytes("twin", 1_u64.to_be_bytes(), &["--cid-version=1"]);
+    let shortened = [board.add_bytes("added", "for good", &[]), board.put("file", "for long")];
+    board.does(&["pin", "add", "--ns", "--expire-in=999h", &shortened[1]]);
+    let expiries = || {
+        shortened.each_ref().map(|cid| board.json("GET", &format!("/allocations/{cid}"))["expire_at"].take())
+    };
+    let (before, backup) = (expiries(), back_up(&cluster));
+    board.does(&["pin", "rm", "--ns", &plain]);
+    for cid in &shortened {
+        board.does(&["pin", "add", "--ns", "--expire-in=1h", cid]);
+    }
+    board.does(&["restore", &backup]);
+    delete(board, "twin");
+    assert!(board.pinned_cids().contains(&plain));
+    assert_eq!(expiries(), before);
+}
+
+#[test]
+fn nothing_comes_back_into_a_folder_that_was_shared_since() {
+    let cluster = Cluster::of(1);
+    let (board, folders) = (&cluster.peers[0], ["Always", "Linked", "Marked"]);
+    for folder in folders {
+        board.does(&["mkdir", folder]);
+        board.put(&format!("{folder}/passport"), folder);
+    }
+    board.does(&["public", "Always"]);
+    let backup = back_up(&cluster);
+    folders.into_iter().for_each(|folder| delete(board, &format!("{folder}/passport")));
+    board.does(&["public", "Marked"]);
+    board.does(&["share", "--follow", "Linked"]);
+    for _ in 0..2 {
+        board.does(&["restore", &backup]);
+        assert_eq!(folders.map(|folder| board.names(folder).len()), [1, 0, 0]);
+        assert_eq!((board.names("").len(), board.read("Marked%20(2)/passport")), (5, "Marked".to_owned()));
+    }
+}
+
+#[test]
+fn a_namesake_shares_neither_tokens_nor_files_with_the_removed_user() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    board.add_user("admin", &[]);
+    board.add_user("kim", &[]);
+    let (created, token) = (Timestamp::now().secs, Login::named(board, &["phone", "--user=kim"]));
+    board.put("kim/diary", "of the first");
+    let backup = back_up(&cluster);
+    board.does(&["user", "rm", "kim"]);
+    delete(board, &board.names("").pop().unwrap());
+    becomes(true, || Timestamp::now().secs > created);
+    board.add_user("kim", &[]);
+    std::fs::copy(format!("{backup}/pinset-000001.ndjson"), format!("{backup}/copy.ndjson")).unwrap();
+    board.does(&["restore", &format!("{backup}/copy.ndjson")]);
+    let (_, report) = board.report(&["restore", "--accounts", &backup]);
+    assert!(report["notes"].to_string().contains("belongs to a new user"), "{report}");
+    assert_eq!((board.names("kim").len(), token.status(board.rest(), "GET /files/kim")), (0, 401));
+}
+
+#[test]
+fn a_removed_file_keeps_the_restriction_that_its_folder_got_later() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let (ann, guest) = (board.add_user("ann", &[]), board.add_user("gus", &["--role=guest"]));
+    board.does(&["mkdir", "Taxes"]);
+    board.put("Taxes/return", "figures");
+    board.does(&["rm", "Taxes/return"]);
+    board.does(&["access", "Taxes", "--write=ann"]);
+    let backup = back_up(&cluster);
+    delete(board, "Taxes");
+    board.does(&["restore", "--only=Taxes/return", &backup]);
+    assert_eq!(
+        [&ann, &guest].map(|login| login.ask(board, "GET /removed", "").1.contains("return")),
+        [true, false]
+    );
+}
+
+#[test]
+fn a_backup_in_the_middle_of_a_restore_does_not_replace_the_whole_one() {
+    let mut cluster = Cluster::of(1);
+    cluster.peers[0].split_batches();
+    let board = &cluster.peers[0];
+    board.put("photo", "a photo");
+    board.put("other", "stays");
+    let backup = back_up(&cluster);
+    delete(board, "photo");
+    assert!(!board.stopping_after(1, || board.ctl(&["restore", &backup])).status.success());
+    board.does(&["backup", "--content", "--keep=1", &backup]);
+    board.refuses(&["restore", &backup], "pinset-000001.ndjson instead of the folder");
+    board.does(&["restore", &format!("{backup}/pinset-000001.ndjson")]);
+    assert_eq!(board.read("photo"), "a photo");
+}
+
+#[test]
+fn importing_the_state_makes_no_plain_pin_of_what_only_a_link_kept() {
+    let mut cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    let (cid, _) = (board.put("diary", "private"), board.put("other", "other"));
+    let link = board.json("POST", "/links?file=diary");
+    delete(board, "diary");
+    let (backup, board) = (back_up(&cluster), &mut cluster.peers[0]);
+    board.stop();
+    board.does(&["state", "import", "-f", &format!("{backup}/pinset-000001.ndjson")]);
+    board.start(&["daemon"]);
+    assert!(!board.pinned_cids().contains(&cid));
+    board.does(&["restore", &backup]);
+    assert!(board.request("GET", link["path"].as_str().unwrap()).unwrap().0 < 400);
+}

@@ -1,0 +1,102 @@
+//! Replacing a pin ends or weakens no other claim on the old or the new content.
+
+use super::dead_pins::{impatient, provide};
+use super::replacing::{request, update};
+use crate::support::cluster::{cid_of, Peer};
+use crate::support::http::send;
+use crate::support::logins::{opened, Login};
+use serde_json::{json, Value};
+
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+fn pin(board: &Peer, cid: &str, flags: &[&str]) {
+    board.does(&[&["pin", "add", "--ns", cid], flags].concat());
+}
+
+fn record(board: &Peer, cid: &str) -> Value {
+    board.json("GET", &format!("/allocations/{cid}"))
+}
+
+#[test]
+fn the_target_of_an_update_keeps_its_life() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    pin(board, &cid_of(2), &["--rmin=1", "--rmax=3"]);
+    board.add_bytes("three", 3_u64.to_be_bytes(), &["--cid-version=1", "--rmin=1", "--rmax=3"]);
+    // As in ipfs-cluster, a plain pin gets the source's copies.
+    for (target, copies) in [(2, 1), (3, 3)] {
+        pin(board, &cid_of(1), &["--expire-in=1h", "-r=1"]);
+        board.json("POST", &format!("/pins/{}?pin-update={}", cid_of(target), cid_of(1)));
+        let now = record(board, &cid_of(target));
+        assert_eq!(json!([now["expire_at"], now["replication_factor_max"]]), json!([NEVER, copies]));
+    }
+}
+
+#[test]
+fn a_repeated_or_corrected_update_spares_the_added_file() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    pin(board, &cid_of(1), &[]);
+    board.add_bytes("one", 1_u64.to_be_bytes(), &["--cid-version=1"]);
+    for target in [2, 2, 3] {
+        update(board, &cid_of(1), target);
+        assert_eq!(board.names(""), ["one"]);
+        assert!(board.does(&["status"]).contains(&format!("kept until {}", cid_of(target))));
+    }
+}
+
+#[test]
+fn an_upload_with_its_name_leaves_a_request_alone_and_a_retry_finds_it() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    provide(board, 1);
+    let id = request(board, "", 1);
+    board.add_bytes("site", "an upload", &["--replace=site"]);
+    assert_eq!(request(board, &id, 2), request(board, &id, 2));
+}
+
+#[test]
+fn two_clients_do_not_share_a_request() {
+    let cluster = opened();
+    let (board, body) = (&cluster.peers[0], json!({ "cid": cid_of(1) }).to_string());
+    let ask = |login: &Login| {
+        let answer = send(board.pinning(), "POST", "/pins", &login.0, Some(body.as_bytes())).unwrap();
+        serde_json::from_slice::<Value>(&answer.body).unwrap()["requestid"].as_str().unwrap().to_owned()
+    };
+    let [ann, bob] = ["ann", "bob"].map(|name| board.add_user(name, &[]));
+    assert_eq!(ask(&ann), ask(&ann));
+    assert_ne!(ask(&ann), ask(&bob));
+}
+
+#[test]
+fn a_backup_keeps_a_replaced_claim_beside_a_pin_that_expires() {
+    let (cluster, fresh) = (impatient(1), impatient(1));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    provide(board, 1);
+    request(board, &request(board, "", 1), 2);
+    pin(board, &cid_of(1), &["--expire-in=1h"]);
+    board.does(&["backup", &backup]);
+    fresh.peers[0].does(&["restore", &backup]);
+    assert_eq!(record(&fresh.peers[0], &cid_of(1))["expire_at"], NEVER);
+}
+
+#[test]
+fn a_restricted_version_has_a_private_successor_and_outlasts_a_restore() {
+    let (cluster, fresh) = (
+        opened(),
+        crate::support::cluster::Cluster::with(1, |_, config| {
+            config["cluster"]["state_sync_interval"] = json!("200ms")
+        }),
+    );
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    for command in [&["mkdir", "Tax"][..], &["access", "Tax", "--write=ann"], &["keep", "Tax", "0"]] {
+        board.does(command);
+    }
+    update(board, &board.add_bytes("old", "restricted", &["--into=Tax", "--metadata=k=v"]), 2);
+    assert_eq!(record(board, &cid_of(2))["metadata"], json!({ "pinfold.public": "false" }));
+    board.does(&["backup", &backup]);
+    fresh.peers[0].does(&["restore", &backup]);
+    fresh.peers[0].wait_rounds("tree-expiry", 3);
+    assert!(fresh.peers[0].does(&["removed"]).contains("Tax/old"));
+}

@@ -1,0 +1,141 @@
+//! Every way of marking a file, against every way of hiding it.
+
+use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::http::send;
+use crate::support::logins::{open_to_users, Login};
+use crate::support::public::{confine, Stranger};
+
+fn public_board(scope: &str) -> (Cluster, Stranger) {
+    let cluster = Cluster::with(1, |_, config| {
+        confine(config);
+        open_to_users(config);
+    });
+    cluster.peers[0].add_user("ann", &[]);
+    let stranger = Stranger::at(&cluster.peers[0].go_public(scope));
+    (cluster, stranger)
+}
+
+fn run(board: &Peer, script: &str) {
+    for command in script.split("; ").filter(|command| !command.is_empty()) {
+        board.does(&Vec::from_iter(command.split(' ')));
+    }
+}
+
+/// The board has reviewed all earlier changes once it serves a later file.
+#[track_caller]
+fn assert_withheld(board: &Peer, stranger: &Stranger, cid: &str, case: &str) {
+    let later = board.add_bytes("later", format!("after {case}"), &["--public"]);
+    becomes(true, || stranger.gets(&later));
+    assert!(!stranger.gets(cid), "{case}");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn no_mark_outlasts_hiding_its_file() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let hidings = [
+        "mv TOP/f ann/TOP",
+        "mv TOP ann",
+        "mv TOP ann; mv ann/TOP /",
+        "access TOP --owner ann",
+        "access TOP --owner ann; access TOP --everyone",
+        "rm TOP/f; removed --restore TOP/f",
+        "rm TOP; removed --restore TOP",
+        "private TOP",
+    ];
+    for (number, hiding) in hidings.into_iter().enumerate() {
+        for marking in ["path", "cid", "upload", "rewritten"] {
+            let top = format!("{marking}{number}");
+            let file = format!("{top}/f");
+            board.does(&["mkdir", &top]);
+            let cid = match marking {
+                "path" | "cid" => board.put(&file, &top),
+                _ => board.add_bytes("f", &top, &["--public", "--into", &top]),
+            };
+            match marking {
+                "path" => _ = board.does(&["public", &file]),
+                "cid" => _ = board.does(&["public", &cid]),
+                "rewritten" => _ = board.put(&file, &top),
+                _ => {}
+            }
+            becomes(true, || stranger.gets(&cid));
+            let script = hiding.replace("TOP", &top);
+            run(board, &script);
+            assert_withheld(board, &stranger, &cid, &script);
+        }
+    }
+}
+
+#[test]
+fn the_mark_of_a_cid_ends_with_its_last_common_file() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    board.does(&["mkdir", "twins"]);
+    let [cid, ..] = ["one", "twins/a", "twins/b"].map(|path| board.put(path, "the same"));
+    run(board, &format!("public {cid}; mv one ann"));
+    assert_eq!(board.json("GET", "/files/twins/a?format=stat")["public"], true);
+    run(board, "mv twins ann");
+    assert_withheld(board, &stranger, &cid, "twins");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn neither_undoing_nor_replacing_passes_a_mark_on() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let unpinned = board.add_bytes("a", "unpinned", &[]);
+    run(board, &format!("public a; pin rm --ns {unpinned}; removed --restore a"));
+    let earlier = board.add_bytes("b", "earlier", &["--public"]);
+    board.put("b", "present");
+    run(board, &format!("private b; versions b --back-to {earlier}"));
+    run(board, "mkdir Site Tax; access Tax --owner ann; public Site");
+    let restricted = board.put("Tax/return", "restricted");
+    Login::default().json(board, "POST /files/Site?taken=replace", r#"{"move":"Tax"}"#);
+    let update = |from: &str, to: &str| {
+        let call = format!("/api/v0/pin/update?arg={from}&arg={to}");
+        assert_eq!(send(board.proxy(), "POST", &call, &[], None).unwrap().status, 200);
+    };
+    let replaced = board.add_bytes("c", "replaced", &["--public"]);
+    update(&replaced, &cid_of(1));
+    run(board, "removed --restore c");
+    let (removed, successor) = (board.add_bytes("d", "removed", &["--public"]), board.put("e", "successor"));
+    run(board, "rm d");
+    update(&removed, &successor);
+    for (case, cid) in [unpinned, earlier, restricted, replaced, successor].iter().enumerate() {
+        assert_withheld(board, &stranger, cid, &format!("case {case}"));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn on_a_board_that_shares_everything_what_was_private_stays_so() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    let cid_at = |path: &str| {
+        board.json("GET", &format!("/files/{path}?format=stat"))["cid"].as_str().unwrap().to_owned()
+    };
+    let add = |name: &str, flags: &[&str]| {
+        let folder =
+            cluster.local(name, &[("a", &format!("{name} a")), ("b", &format!("{name} b {flags:?}"))]);
+        board.does(&[&["add", "-Q", &folder], flags].concat())
+    };
+    run(board, &format!("private {}", add("site", &[])));
+    add("site", &["--replace=site"]);
+    assert_withheld(board, &stranger, &cid_at("site/a"), "a new version");
+
+    add("album", &[]);
+    run(board, "mv album/a ann");
+    assert_withheld(board, &stranger, &cid_at("ann/a"), "a moved file");
+    becomes(true, || stranger.gets(&cid_at("album/b")));
+
+    add("papers", &["--into=ann"]);
+    let deleted = cid_at("ann/papers/a");
+    run(board, "mv ann/papers/b /; rm ann/papers; removed --empty");
+    becomes(true, || {
+        assert!(!stranger.gets(&deleted));
+        stranger.gets(&cid_at("b"))
+    });
+    assert!(!stranger.gets(&deleted));
+}
