@@ -5,7 +5,7 @@
 
 x-cluster: &cluster
   image: pinfold:latest
-  command: [up, --ipfs, kubo]
+  command: [up, --upgrade, --ipfs, kubo]
   restart: unless-stopped
   # Leadership is handed over, and what is under way comes to its end.
   stop_grace_period: 2m
@@ -30,6 +30,7 @@ services:
     depends_on: [ipfs0]
     environment:
       IPFS_CLUSTER_PATH: /data/ipfs-cluster
+      TMPDIR: /data/ipfs-cluster
       IPFS_CLUSTER_CONSENSUS: crdt
       CLUSTER_PEERNAME: cluster0
       CLUSTER_SECRET: ${CLUSTER_SECRET:?write it to .env}
@@ -56,6 +57,7 @@ services:
     depends_on: [ipfs1]
     environment:
       IPFS_CLUSTER_PATH: /data/ipfs-cluster
+      TMPDIR: /data/ipfs-cluster
       IPFS_CLUSTER_CONSENSUS: crdt
       CLUSTER_PEERNAME: cluster1
       CLUSTER_SECRET: ${CLUSTER_SECRET:?write it to .env}
@@ -76,6 +78,7 @@ services:
     depends_on: [ipfs2]
     environment:
       IPFS_CLUSTER_PATH: /data/ipfs-cluster
+      TMPDIR: /data/ipfs-cluster
       IPFS_CLUSTER_CONSENSUS: crdt
       CLUSTER_PEERNAME: cluster2
       CLUSTER_SECRET: ${CLUSTER_SECRET:?write it to .env}

@@ -11,6 +11,8 @@ services:
     # Leadership is handed over, and what is under way comes to its end.
     stop_grace_period: 2m
     read_only: true
+    environment:
+      TMPDIR: /data
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     healthcheck:

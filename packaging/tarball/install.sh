@@ -192,7 +192,10 @@ start() {
         systemd-tmpfiles --create "$system/tmpfiles.d/pinfold.conf" || true
     fi
     systemctl daemon-reload
+    # Removing the Debian package masks the units.
+    systemctl unmask pinfold.service pinfold-backup.timer
     systemctl enable pinfold.service
+    systemctl enable --now pinfold-backup.timer
     await_turn
     systemctl restart pinfold.service || die "the service did not start; journalctl -u pinfold says why"
     echo "A cluster of one peer runs. It listens to this machine only. Next: sudo $prefix/bin/pinfold status; sudo $prefix/bin/pinfold invite"
@@ -232,6 +235,7 @@ uninstall_all() {
     if live; then
         echo "Stopping and disabling pinfold.service."
         do_it systemctl disable --now pinfold.service || true
+        do_it systemctl disable --now pinfold-backup.timer || true
     fi
     echo "Removing from $destdir$prefix:"
     while IFS= read -r file; do

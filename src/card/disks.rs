@@ -3,9 +3,8 @@
 use crate::backup_search::DiskFindings;
 use crate::board::Board;
 use crate::devices::{self, Device, CONTENT_MOUNT};
-use crate::disk_watch;
 use crate::paths::{self, CardPaths};
-use crate::{peer, programs};
+use crate::{disk_watch, peer, programs};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
@@ -18,6 +17,8 @@ pub const CONTENT: &str = "/srv/blocks/ipfs";
 const KEY: &str = "ipfs_connector.embedded.data_folder";
 /// Exists from the end of the copy until the content on the card is removed.
 const COPIED: &str = "content-copied";
+/// The peer's record of its block store.
+const STORE_NOTE: &str = "ipfs-store.json";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -88,6 +89,15 @@ pub fn is_on_disk(places: &CardPaths) -> Result<bool> {
     Ok(peer::setting(places, KEY)?.is_some_and(|folder| folder == CONTENT))
 }
 
+/// Whether the disk that is mounted for content has the store of another board.
+pub fn has_foreign_store(places: &CardPaths) -> Result<bool> {
+    let Some(id) = paths::read_note(&places.at(CONTENT).join("store-id"))? else { return Ok(false) };
+    Ok(match paths::read_note(&places.peer().path().join(STORE_NOTE))? {
+        Some(note) => !note.contains(&id),
+        None => !is_on_disk(places)?,
+    })
+}
+
 /// The disks that the board does not use. One that has not been searched yet is left out, so that nobody
 /// takes it for empty.
 pub fn spare(board: &Board, devices: &[Device]) -> Vec<Disk> {
@@ -129,14 +139,16 @@ pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<Strin
     let (place, disks) = survey(board, &devices::list()?)?;
     let disk = disks.into_iter().find(|disk| disk.id == id).ok_or_else(not_offered)?;
     disk.check_erasing(erase_backups)?;
+    if place != ContentLocation::Card {
+        // Without its record of the lost store, the peer makes a new one and fetches its share again. With the record,
+        // it would refuse the new disk after a power cut.
+        paths::remove(&places.peer().path().join(STORE_NOTE))?;
+        pinfold_base::durable::sync_folder(places.peer().path())?;
+    }
     programs::run(Command::new(places.script("format-disk")).arg(&disk.device.path))?;
     board.announce_downtime("Moving the files to the disk; this page is unavailable until that is done");
     peer::stop(places)?;
-    let moved = match place {
-        ContentLocation::Card => copy(places),
-        // Without its record of the lost store, the peer makes a new one and fetches its share again.
-        _ => paths::remove(&places.peer().path().join("ipfs-store.json")),
-    };
+    let moved = if place == ContentLocation::Card { copy(places) } else { Ok(()) };
     moved.and(peer::start(places))?;
     Ok(Some("Files are now kept on the disk.".into()))
 }
@@ -148,6 +160,7 @@ fn copy(places: &CardPaths) -> Result<()> {
         .arg(places.at(CONTENT));
     programs::run(&mut copy)
         .and_then(|_| programs::run(Command::new("sync").arg("--file-system").arg(places.at(CONTENT))))
+        .and_then(|_| crate::copy_check::compare(&places.peer().path().join("ipfs"), &places.at(CONTENT)))
         .map_err(|error| {
             error.context("the files stay on the card, because they could not be copied to the disk")
         })?;

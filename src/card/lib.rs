@@ -6,7 +6,7 @@
 //! | `settings`, `network`, `prepare` | pinfold.txt, and what is made of it early in each boot |
 //! | `stage` | how far the board is set up, on disk |
 //! | `board` | the running service, and its one job at a time |
-//! | `setup`, `restore`, `disks`, `usb_choice`, `usb_mounts`, `updates` | the jobs |
+//! | `setup`, `erasing`, `restore`, `disks`, `usb_choice`, `usb_mounts`, `updates` | the jobs |
 //! | `devices`, `disk_watch`, `backup_search` | which disks are there, and which backups are on them |
 //! | `restore_choices`, `restore_report` | what can be restored; what has come of it |
 //! | `welcome`, `qr` | the set-up page on port 80 |
@@ -24,9 +24,11 @@
 mod backup_search;
 mod board;
 mod control;
+mod copy_check;
 mod devices;
 mod disk_watch;
 mod disks;
+mod erasing;
 mod nearby;
 mod network;
 mod paths;

@@ -16,7 +16,7 @@ const UNIT: &str = "pinfold.service";
 /// The unit starts only while this file exists.
 const ALLOWED: &str = "peer-may-run";
 /// How long the peer may take until it answers.
-const START_TIMEOUT: Duration = Duration::from_secs(180);
+pub const START_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn allow(places: &CardPaths) -> Result<()> {
@@ -45,6 +45,11 @@ pub fn stop(places: &CardPaths) -> Result<()> {
 
 pub fn answers(places: &CardPaths) -> bool {
     get::<Value>(places, "/health").is_ok()
+}
+
+/// Unlike [`answers`], this leaves no line in the peer's log.
+pub fn is_listening(places: &CardPaths) -> bool {
+    places.peer().api_socket().is_some_and(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok())
 }
 
 /// The last line of the peer's log.

@@ -79,6 +79,9 @@ fn reset(places: &CardPaths) -> Result<()> {
         return Ok(());
     }
     let before = SetupStage::load(places);
+    if !erase.is_empty() {
+        crate::erasing::require_leaving(places, false)?;
+    }
     before.clone().after_reset(!erase.is_empty()).save(places)?;
     let removed = programs::run(Command::new(places.script("with-boot")).args(["rm", "-rf", "--"]).args(all));
     // Undo the reset if the file cannot be removed, or the reset would be repeated at every boot.

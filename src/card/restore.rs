@@ -13,12 +13,9 @@ use crate::{peer, programs, restore_report, setup};
 use pinfold_backup::jobs::child::{JobCommand, JobOutput};
 use pinfold_backup::jobs::reports;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
-use pinfold_base::humanize;
 use pinfold_base::input::login;
-use pinfold_base::lookup;
-use pinfold_base::runtime;
-use pinfold_base::types::JobProgress;
-use pinfold_base::types::{Role, UserInfo};
+use pinfold_base::types::{JobProgress, Role, UserInfo};
+use pinfold_base::{humanize, lookup, runtime};
 use pinfold_cluster::backup_jobs::{RestoreSummary, SharedProgress};
 use pinfold_state::tree::Viewer;
 use serde::Deserialize;
@@ -118,7 +115,9 @@ pub fn discard(board: &Board) -> Result<()> {
         // The power may have failed just after the page was opened.
         programs::run(peer::command(places).arg("close"))?;
         unwanted.retain(|path| ![folder.service_json(), folder.identity_json()].contains(path));
-        unwanted.extend(lookup::list(&places.at(disks::CONTENT))?);
+        if !disks::has_foreign_store(places)? {
+            unwanted.extend(lookup::list(&places.at(disks::CONTENT))?);
+        }
     }
     unwanted.iter().try_for_each(|path| paths::remove(path))?;
     restore_report::clear(places)?;

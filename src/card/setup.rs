@@ -1,15 +1,14 @@
 //! The jobs that set a board up, and that reset or erase it.
 
 use crate::board::Board;
-use crate::paths::{self, CardPaths};
+use crate::paths::CardPaths;
 use crate::stage::SetupStage;
-use crate::{disks, peer, programs, restore, restore_report, updates, usb_mounts};
+use crate::{disks, erasing, peer, programs, restore};
 use hyper::Method;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::percent;
-use pinfold_base::lookup;
-use pinfold_base::types::{ConsensusHealth, IdResponse, UserInfo};
+use pinfold_base::types::{ConsensusHealth, UserInfo};
 use pinfold_cluster::RecoveryStatus;
 use serde_json::{json, Value};
 use std::sync::Arc;
@@ -31,7 +30,7 @@ pub fn resume(board: &Arc<Board>) -> Result<()> {
     }
     match (SetupStage::load(&board.places), board.settings.token.clone()) {
         (SetupStage::Ready, _) => board.begin("Starting", tidy),
-        (SetupStage::Leaving | SetupStage::Erasing, _) => board.begin(ERASING, erase),
+        (SetupStage::Leaving | SetupStage::Erasing, _) => board.begin(ERASING, erasing::run),
         (SetupStage::Joining { token, .. }, _) | (SetupStage::New { kept: false }, Some(token)) => {
             board.begin(JOINING, move |board| join(board, token, UNATTENDED_ATTEMPTS))
         }
@@ -65,6 +64,8 @@ pub fn begin_once(
     board.begin(text, move |board| {
         // Check again: another job may have finished the set-up meanwhile.
         must_be_new(&board.places)?;
+        // A board with accounts but without this record would count as set up.
+        SetupStage::try_load(&board.places)?.save(&board.places)?;
         now.map_or(Ok(()), |now| board.set_clock(now))?;
         work(board)
     })
@@ -230,45 +231,12 @@ fn any_user(board: &Board) -> Result<String> {
 }
 
 pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
-    SetupStage::load(&board.places).after_reset(erase_files).save(&board.places)?;
+    let stage = SetupStage::load(&board.places);
+    erasing::require_leaving(&board.places, erase_files && stage == SetupStage::Ready)?;
+    stage.after_reset(erase_files).save(&board.places)?;
     board.announce_downtime(if erase_files { ERASING } else { "Resetting" });
     match erase_files {
-        true => erase(board),
+        true => erasing::run(board),
         false => Ok(None),
     }
-}
-
-fn erase(board: &Board) -> Result<Option<String>> {
-    let places = &board.places;
-    let mut message = None;
-    if SetupStage::try_load(places)? == SetupStage::Leaving {
-        message = leave(places).err().map(|error| {
-            format!("Everything is erased, but this board could not leave its cluster ({error}): remove it on another board's page.")
-        });
-        SetupStage::Erasing.save(places)?;
-    }
-    peer::stop(places)?;
-    usb_mounts::ROLES.iter().try_for_each(|role| role.forget(places, &board.disks.lock()))?;
-    restore_report::clear(places)?;
-    let others = [places.at(disks::CONTENT)].into_iter().chain(updates::owners_files(places));
-    lookup::list(places.peer().path())?
-        .into_iter()
-        .chain(others)
-        .try_for_each(|path| paths::remove(&path))?;
-    rustix::fs::sync();
-    SetupStage::New { kept: false }.save(places)?;
-    Ok(message)
-}
-
-/// Leaves the cluster, since a voter that just vanished could cost the others their majority.
-fn leave(places: &CardPaths) -> Result<()> {
-    if !lookup::exists(&places.peer().service_json())? {
-        return Ok(());
-    }
-    peer::start(places)?;
-    if is_alone(places)? {
-        return Ok(());
-    }
-    let own: IdResponse = peer::get(places, "/id")?;
-    peer::ask::<Value>(places, Method::DELETE, &format!("/peers/{}", own.id), &Value::Null).map(drop)
 }

@@ -3,6 +3,8 @@
 use crate::paths::CardPaths;
 use pinfold_base::error::Result;
 use pinfold_base::json_file::{JsonFile, JsonLayout};
+use pinfold_base::lookup;
+use pinfold_cluster::accounts::VAULT_FILE;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "stage.json";
@@ -40,7 +42,10 @@ impl SetupStage {
     pub fn try_load(places: &CardPaths) -> Result<SetupStage> {
         let file = places.state(FILE);
         Ok(match JsonFile::read(&file)? {
-            JsonFile::Missing => SetupStage::New { kept: false },
+            // A check of the file system may have dropped the file.
+            JsonFile::Missing if !lookup::exists(&places.peer().path().join(VAULT_FILE))? => {
+                SetupStage::New { kept: false }
+            }
             saved => saved.intact().unwrap_or(SetupStage::Ready),
         })
     }

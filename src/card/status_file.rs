@@ -2,7 +2,7 @@
 
 use crate::board::{Board, Job, JobState};
 use crate::stage::SetupStage;
-use crate::{network, programs};
+use crate::{network, peer, programs};
 use pinfold_base::error::Result;
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -21,6 +21,7 @@ const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Writes the file whenever what it should say has changed. It does not return.
 pub fn keep_current(board: &Board) -> Result<()> {
     let (path, began, mut writes) = (board.places.boot().join(FILE), Instant::now(), 0);
+    let mut last_up = began;
     loop {
         std::thread::sleep(if writes < EAGER_WRITES { POLL_INTERVAL } else { SLOW_POLL_INTERVAL });
         let addresses = network::addresses();
@@ -32,6 +33,12 @@ pub fn keep_current(board: &Board) -> Result<()> {
             problems.push(text);
         }
         let is_set_up = SetupStage::load(&board.places) == SetupStage::Ready;
+        let is_busy = board.job().is_some_and(|job| job.state == JobState::Running);
+        if !is_set_up || is_busy || peer::is_listening(&board.places) {
+            last_up = Instant::now();
+        } else if last_up.elapsed() >= peer::START_TIMEOUT {
+            problems.push(format!("pinfold is not running: {}", peer::last_log_line()));
+        }
         let text = text(&board.name, &addresses, is_set_up, &problems);
         if std::fs::read(&path).is_ok_and(|old| old.starts_with(text.as_bytes())) {
             continue;

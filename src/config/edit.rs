@@ -15,13 +15,14 @@
 //! This module must never show a secret, nor take one from the command line, where every user of the machine
 //! can read it.
 
+mod later_edits;
+
 use super::file::{self, shorten_reason, shown};
 use super::schema::{insert, lookup, remove, KeyAt, KeyFlag, KeyVisitor, Section};
 use super::setting::Setting;
 use super::{keys, old, unknown, Config, Env, KeyInfo, PeerFolder, SecretString};
 use pinfold_base::advice::{here, own};
-use pinfold_base::durable::write_private;
-use pinfold_base::durable::FileLock;
+use pinfold_base::durable::{write_private, FileLock};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::unquoted;
 use pinfold_base::lookup;

@@ -115,20 +115,20 @@ impl Identity {
         let folder = PeerFolder::new(folder);
         folder.create()?;
         let path = folder.identity_json();
-        // Unlike a peer's key, this one proves no membership. The file stays in case the disk recovers.
-        if lookup::exists(&path)?
-            && Identity::load(&folder, None, &Env::empty()).is_err_and(|error| error.kind() == Kind::Invalid)
-        {
-            log::error!(
-                "{} is damaged, so the node has a new id at each start: restore or delete that file",
-                path.display()
-            );
-            return Ok(Identity::generate()?.keypair);
-        }
         if !lookup::exists(&path)? {
             Identity::generate()?.save_new(&folder)?;
         }
-        Ok(Identity::load(&folder, None, &Env::empty())?.0.keypair)
+        match Identity::load(&folder, None, &Env::empty()) {
+            // Unlike a peer's key, this one proves no membership. The file stays in case the disk recovers.
+            Err(error) if error.kind() == Kind::Invalid => {
+                log::error!(
+                    "{} is damaged, so the node has a new id at each start: restore or delete that file",
+                    path.display()
+                );
+                Ok(Identity::generate()?.keypair)
+            }
+            loaded => Ok(loaded?.0.keypair),
+        }
     }
 
     /// Writes identity.json, which must not exist.

@@ -119,6 +119,8 @@ impl Worker for LeaderWorker {
             return Ok(());
         }
         let done = self.job.run(&self.files).await;
+        // The next round must see the moves that are made until then.
+        self.files.moves = Arc::default();
         let was_failing = std::mem::replace(&mut self.is_failing, done.is_err());
         done.inspect_err(|error| {
             if !was_failing {

@@ -139,6 +139,7 @@ impl Files {
             if let Some((from, to)) = placed.opened.take().as_deref() {
                 self.check_inner_rights(from, to.as_ref()).await?;
             }
+            // Before the move, so that a stop in between leaves nothing public in a private folder.
             if let Some(hidden) = placed.hidden.take() {
                 self.end_marks(&hidden).await?;
                 // The other files of its pin need pins of their own to stay public.

@@ -185,6 +185,7 @@ mod public {
 
 mod machine {
     mod card_backup_disk;
+    mod card_erasing;
     mod card_restore;
     mod disk_work;
     mod gate;

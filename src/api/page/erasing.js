@@ -36,5 +36,9 @@ export function erasing(disk) {
   const { holds, backups } = disk;
   const erased = make("p", {}, "Everything on this disk is erased", ...(holds.length ? [", including ", named(holds.join(", "))] : []), ".");
   if (hasBackups(disk)) return [make("p", {}, make("strong", {}, "This is a backup disk."), ` ${backupsOn(disk)}`), erased];
+  if (holds.includes("pinfold-content")) {
+    const why = " They may be the only copies. If it is this board's disk, wait until it has been checked, or restart the board.";
+    return [make("p", {}, make("strong", {}, "This disk has a board's files."), why), erased];
+  }
   return backups?.complete ? [erased] : [make("p", {}, "The board could not search all of this disk, so it may hold backups."), erased];
 }

@@ -34,6 +34,7 @@ use pinfold_client::{older_boards, Client, Query};
 use pinfold_cluster::backup::kubo::{CopyCheck, ImportConditions};
 use pinfold_ipfs::kubo::Kubo;
 use pinfold_ipfs::Ipfs as _;
+use pinfold_state::tree::FIRST_IMPORT_ID;
 use report::Report;
 use serde_json::json;
 use std::path::PathBuf;
@@ -98,7 +99,7 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
         keys::move_key(kubo, destination, repository.as_ref(), key, &mut report)?;
     }
 
-    let id = source::fingerprint(&source);
+    let id = source::fingerprint(&source) | FIRST_IMPORT_ID;
     let mut begun = client.open_with(&Method::POST, &format!("/restore/begin?restore={id}"), &json!({}))?;
     while begun.next_line()?.is_some() {}
     let total = if has_filestore || !Progress::wanted() {

@@ -13,4 +13,6 @@ pub(crate) mod secrets;
 mod shared_certificate;
 pub(crate) mod users;
 
-pub use pinfold_peer::accounts::{authority, fingerprint, tokens, Accounts, LoginFailures, Vault};
+pub use pinfold_peer::accounts::{
+    authority, fingerprint, tokens, Accounts, LoginFailures, Vault, VAULT_FILE,
+};

@@ -18,7 +18,9 @@ use pinfold_state::public::{FollowedNames, PublicSettings};
 use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::mirrors::MirrorNetwork;
-use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid, Tree, Viewer, LINKED};
+use pinfold_state::tree::{
+    Lookup as _, RestoreLookup as _, StoredCid, Tree, Viewer, FIRST_IMPORT_ID, LINKED,
+};
 use pinfold_state::{AlertSecret, ClusterName, SharedAddress};
 use smol::lock::Semaphore;
 use std::sync::Arc;
@@ -94,7 +96,7 @@ impl BackupService {
         } else {
             snapshot.left_out.push(LeftOut::new("private", PRIVATE));
         }
-        if !tree.restores()?.is_empty() {
+        if tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID) {
             let text = "whatever an unfinished restore had not brought back";
             snapshot.left_out.push(LeftOut::new(SnapshotInfo::UNFINISHED_RESTORE, text));
         }

@@ -1,23 +1,34 @@
 //! A mirror that is offered onwards must not pass off what it lacks as deleted.
 
-use super::index::{IndexEntry, IndexKind};
+use super::index::{IndexEntry, IndexKind, IndexReader};
+use super::MirrorService;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::runtime::boxed;
 use pinfold_state::tree::mirrors::{MirrorLookup as _, MirrorStage};
-use pinfold_state::tree::{Lookup as _, NodePath, Tree, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, NodePath, Tree, ROOT};
 
-/// The paths below an offered folder that its own source could not provide, the last one first.
-#[derive(Default)]
-pub(super) struct MissingEntries(Vec<Vec<Name>>);
-
-fn keys(path: &[Name]) -> impl Iterator<Item = &Vec<u8>> {
-    path.iter().map(|name| &name.key)
+/// The entries below an offered folder that are in the mirror's index, but not in the tree.
+pub(super) struct MissingEntries {
+    tree: Tree,
+    index: IndexReader,
+    offered: EntryId,
+    /// The ids and keys of the folders that lead to the reader's position.
+    folders: Vec<(EntryId, Vec<u8>)>,
+    /// The next entry, with the keys of its path.
+    next: Option<(Vec<Vec<u8>>, IndexEntry)>,
 }
 
 impl MissingEntries {
-    pub fn below(tree: &Tree, folder: &NodePath) -> Result<MissingEntries> {
+    /// `None` unless the folder is in a mirror that has skipped something.
+    #[boxed]
+    pub async fn below(
+        service: &MirrorService,
+        tree: &Tree,
+        folder: &NodePath,
+    ) -> Result<Option<MissingEntries>> {
         let top = folder.top().map_or(ROOT, |top| top.id);
-        let Some(mirror) = tree.mirror(top)? else { return Ok(MissingEntries::default()) };
+        let Some(mirror) = tree.mirror(top)? else { return Ok(None) };
         if mirror.plan().is_some() {
             return Err(Error::unavailable(
                 "the folder is a mirror that is being updated: try again in a moment",
@@ -26,37 +37,59 @@ impl MissingEntries {
         if tree.is_empty(top)? && (mirror.stage != MirrorStage::Current || mirror.index.is_none()) {
             return Err(Error::conflict("the folder is a mirror that has no version yet: update it first"));
         }
-        if mirror.skipped.count > mirror.skipped.first.len() as u64 {
+        if mirror.skipped.count == 0 {
+            return Ok(None);
+        }
+        let cid = mirror.index.map_or(Ok(None), |id| tree.node(id))?.and_then(|node| node.cid());
+        let Some(index) = service.stored_index(cid).await? else {
             return Err(Error::conflict(
-                "the folder is a mirror that lacks too many files to be passed on: mend them at its source",
+                "the folder is a mirror that lacks files and its index: update it first",
             ));
-        }
-        let (offered, mut missing) = (TreePath::parse(&folder.path())?, Vec::new());
-        for path in mirror.skipped.first.iter().filter_map(|(path, _)| TreePath::parse(path).ok()) {
-            let has_folder =
-                tree.descend(tree.root()?, &path.split()?.0)?.is_some_and(|above| above.node.is_folder());
-            if path.is_within(&offered) && has_folder && tree.descend(tree.root()?, &path)?.is_none() {
-                missing.push(path.0[offered.0.len()..].to_vec());
-            }
-        }
-        missing.sort_by(|one, other| keys(other).cmp(keys(one)));
-        Ok(MissingEntries(missing))
+        };
+        Ok(Some(MissingEntries {
+            tree: tree.clone(),
+            index: index.entries(&service.blocks()?),
+            offered: folder.node.id,
+            folders: vec![(top, Vec::new())],
+            next: None,
+        }))
     }
 
-    /// The next missing entry that comes before a path in the index, or at its end.
-    pub fn next_before(&mut self, path: Option<&str>) -> Option<IndexEntry> {
-        let is_due = |next: &mut Vec<Name>| {
-            path.is_none_or(|path| TreePath::parse(path).is_ok_and(|path| keys(next).lt(keys(&path.0))))
+    /// The next missing entry that comes before a path in the new index, or at its end.
+    #[boxed]
+    pub async fn next_before(&mut self, path: Option<&str>) -> Result<Option<IndexEntry>> {
+        while self.next.is_none() {
+            let Some(entry) = self.index.next().await? else { return Ok(None) };
+            self.look_up(entry)?;
+        }
+        let is_before = |keys: &[Vec<u8>], path| {
+            TreePath::parse(path).is_ok_and(|path| keys.iter().lt(path.0.iter().map(|name| &name.key)))
         };
-        let mut next = self.0.pop_if(is_due)?;
-        Some(IndexEntry {
-            depth: next.len(),
-            name: next.pop()?.text,
-            kind: IndexKind::Unreadable,
-            content: None,
-            size: 0,
-            modified: None,
-            mode: None,
-        })
+        Ok(self
+            .next
+            .take_if(|(keys, _)| path.is_none_or(|path| is_before(keys, path)))
+            .map(|(_, entry)| entry))
+    }
+
+    fn look_up(&mut self, entry: IndexEntry) -> Result<()> {
+        if !(1..=self.folders.len()).contains(&entry.depth) {
+            return Ok(());
+        }
+        self.folders.truncate(entry.depth);
+        let Ok(Name { key, .. }) = Name::new(&entry.name) else { return Ok(()) };
+        if let Some(node) = self.tree.child(self.folders[entry.depth - 1].0, &key)? {
+            self.folders.extend(node.is_folder().then_some((node.id, key)));
+        } else if let Some(at) = self.folders.iter().position(|(id, _)| *id == self.offered) {
+            let keys = Vec::from_iter(self.folders[at + 1..].iter().map(|(_, key)| key.clone()).chain([key]));
+            let entry = IndexEntry {
+                depth: keys.len(),
+                kind: IndexKind::Unreadable,
+                content: None,
+                size: 0,
+                ..entry
+            };
+            self.next = Some((keys, entry));
+        }
+        Ok(())
     }
 }

@@ -20,6 +20,7 @@ use pinfold_state::tree::mirrors::{
 use pinfold_state::tree::{
     EntryId, FolderForm, Lookup as _, Node, NodePath, Op, OpBatch, RestoreLookup, DERIVED_IDS,
 };
+use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -218,11 +219,15 @@ impl MirrorService {
         let (local, mut batch) = (self.local.clone(), OpBatch::default());
         let marking = move |node: Node| -> Result<Option<Op>> {
             let pin = node.own_pin().map_or(Ok(None), |cid| local.find(&cid))?;
-            let Some(mut pin) = pin.filter(|pin| pin.mark().is_none() && !pin.has_open_claim()) else {
-                return Ok(None);
+            let is_unshared = |pin: &Pin| {
+                pin.mark().is_none()
+                    && !pin.has_open_claim()
+                    && !is_public(pin, PublicScope::All, &local.tree())
             };
-            pin.set_mark(Some(false));
-            Ok((!is_public(&pin, PublicScope::All, &local.tree())).then(|| Op::Keep(pin.encode())))
+            Ok(pin.filter(is_unshared).map(|mut pin| {
+                pin.set_mark(Some(false));
+                Op::Keep(pin.encode())
+            }))
         };
         let mut ops = runtime::unblocked(self.local.tree().walk(id).map(move |found| marking(found?.1)));
         while let Some(op) = ops.try_next().await? {

@@ -14,7 +14,6 @@ use pinfold_public::ipns::IpnsRecord;
 use pinfold_state::tree::mirrors::{ResolvedName, SourceVersion};
 
 /// Begins a block that says that the source cannot read a file. Without a signature, a carrier could hold files back.
-/// How a block of a delta begins that stands for a file which the source cannot read.
 pub const LOSS_NOTE: &[u8] = b"pinfold-lost-file:";
 
 pub(super) fn path_of(version: &SourceVersion) -> String {

@@ -100,7 +100,7 @@ impl MirrorService {
         }
         let old = self.stored_index(source.version.as_ref().map(|version| version.index.cid.0)).await?;
         let mut upload = self.index_upload(source.folder, old.as_ref())?;
-        let index = write_index(tree, source.folder, &mut upload).await?;
+        let index = write_index(self, tree, source.folder, &mut upload).await?;
         drop(slot);
         let same = source
             .version
@@ -132,15 +132,23 @@ impl MirrorService {
 }
 
 #[boxed]
-async fn write_index(snapshot: Tree, folder: EntryId, sink: &mut dyn BlockSink) -> Result<Index> {
+async fn write_index(
+    service: &MirrorService,
+    snapshot: Tree,
+    folder: EntryId,
+    sink: &mut dyn BlockSink,
+) -> Result<Index> {
     let path = snapshot.path_to(folder)?.filter(|path| path.area() == ROOT).ok_or_else(not_offered)?;
-    let (mut missing, mut writer) = (MissingEntries::below(&snapshot, &path)?, IndexWriter::default());
+    let (mut missing, mut writer) =
+        (MissingEntries::below(service, &snapshot, &path).await?, IndexWriter::default());
     writer.push(&IndexEntry::of(0, *path.node.entry), sink).await?;
     let mut below = runtime::unblocked(snapshot.walk(folder));
     loop {
         let next = below.try_next().await?;
-        while let Some(entry) = missing.next_before(next.as_ref().map(|(path, _)| &**path)) {
-            writer.push(&entry, sink).await?;
+        if let Some(missing) = &mut missing {
+            while let Some(entry) = missing.next_before(next.as_ref().map(|(path, _)| &**path)).await? {
+                writer.push(&entry, sink).await?;
+            }
         }
         let Some((path, node)) = next else { break };
         writer.push(&IndexEntry::of(path.split('/').count(), *node.entry), sink).await?;

@@ -308,3 +308,21 @@ fn a_refused_lock_is_not_called_busy() {
     assert_eq!(refused.kind(), pinfold_base::Kind::Io, "{refused}");
     assert!(refused.message().contains("permission denied"), "{refused}");
 }
+
+#[test]
+fn a_repeated_assignment_keeps_a_later_edit_and_a_new_one_does_not() {
+    let (dir, folder) = peer();
+    let (record, first) = (dir.path().join("record.json"), tree(&folder)["cluster"]["peername"].take());
+    let set = |text: &str, managed: Option<&std::path::Path>| {
+        let mut given = input(text);
+        let kept = managed.map(|path| given.keep_edits(&folder, path).unwrap());
+        ConfigEdit::plan(&folder, &given, managed, &Env::empty()).unwrap().apply(&folder, managed).unwrap();
+        kept.iter().for_each(|kept| kept.save().unwrap());
+        tree(&folder)["cluster"]["peername"].take()
+    };
+    set("cluster.peername=shed", Some(&record));
+    set("cluster.peername=edited", None);
+    assert_eq!(set("cluster.peername=shed", Some(&record)), "edited");
+    assert_eq!(set("cluster.peername=attic", Some(&record)), "attic");
+    assert_eq!(set("{}", Some(&record)), first);
+}

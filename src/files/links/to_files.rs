@@ -128,7 +128,10 @@ impl Files {
             subtree = self.outline_of(&what.node, id, true).await?
         }
         subtree.top.origin = Some(what.origin(now(), false));
-        let end = options.until.unwrap_or(self.service.local.corrected_time().await.plus(options.life));
+        let end = match options.until {
+            Some(date) => date,
+            None => self.service.local.corrected_time().await.plus(options.life),
+        };
         self.start_link_timer(id, end, &options).await?;
         subtree.top.expires = Some(end.unix_nanos());
         let mut link = subtree.kept_top();
@@ -190,7 +193,9 @@ impl Files {
             Some(target) => target.access().cloned(),
             None if origin.access.is_some() => None,
             None if origin.folder == ROOT => {
-                self.tree.child(ROOT, &Name::new(&link.name)?.key)?.and_then(|top| top.access().cloned())
+                let top = self.tree.child(ROOT, &Name::new(&link.name)?.key)?;
+                // A later folder has only taken the name.
+                top.filter(|top| top.created <= origin.at).and_then(|top| top.access().cloned())
             }
             None => self.tree.folder_access(origin)?,
         };

@@ -54,7 +54,18 @@ impl Files {
                 return Ok(false);
             }
         }
-        let claims = Vec::from_iter(pin.replacements());
+        let mut claims = Vec::new();
+        for claim in pin.replacements() {
+            // A program has replaced its own request if only requests keep the successor.
+            let is_requested =
+                |next: Pin| next.only_requested && next.requests.iter().any(|request| !request.is_replaced());
+            if claim.successor == successor
+                || claim.entry.is_some()
+                || !self.service.local.find(&claim.successor)?.is_some_and(is_requested)
+            {
+                claims.push(claim);
+            }
+        }
         for claim in claims.iter().filter(|claim| claim.successor != successor) {
             self.service
                 .pins

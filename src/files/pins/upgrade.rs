@@ -330,8 +330,13 @@ impl Files {
                 let PinRequest { name, metadata, .. } = label.request.clone();
                 let copies =
                     Some(pin.factors()).filter(|own| *own != self.default_copies() && own.check().is_ok());
-                subtree.top.terms.claim =
-                    Claim::Added(Box::new(AddedClaim { name, metadata, copies, ..AddedClaim::default() }));
+                subtree.top.terms.claim = Claim::Added(Box::new(AddedClaim {
+                    name,
+                    metadata,
+                    copies,
+                    expires: AddedClaim::of(&pin).expires.filter(|_| label.request.id == 0),
+                    ..AddedClaim::default()
+                }));
                 Box::pin(self.enter(batch, names, subtree, label, place)).await
             }
             Err(error) if gives_up || is_final(error.kind()) => {

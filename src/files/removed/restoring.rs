@@ -96,6 +96,21 @@ impl Files {
         }))
     }
 
+    /// Whether a setting would give the files of a folder less protection than they inherit.
+    fn lowers(&self, setting: &Op, folder: &NodePath) -> bool {
+        folder.node.files() > 0
+            && match *setting {
+                Op::Set(_, EntrySetting::Copies(Some(copies))) => {
+                    copies.highest(self.copies(folder)) != copies
+                }
+                Op::Set(_, EntrySetting::MinBoards(boards)) => boards < folder.min_boards(),
+                Op::Set(_, EntrySetting::Keep(keep)) => {
+                    self.or_default(keep) < self.or_default(folder.keep())
+                }
+                _ => false,
+            }
+    }
+
     /// Moves the contents of a removed folder into an existing one.
     async fn restore_into(&self, removed: Node, there: Node) -> Result<PlacedEntry> {
         let target = |folder: &Node| WriteTarget {
@@ -107,7 +122,9 @@ impl Files {
         let path = self.folder_of(&target(&there))?.path();
         let mut pairs = vec![(removed.clone(), there.clone())];
         while let Some((from, into)) = pairs.pop() {
-            self.commit(inheriting(&into, &from)).await?;
+            let (mut settings, present) = (inheriting(&into, &from), self.folder_of(&target(&into))?);
+            settings.retain(|op| !self.lowers(op, &present));
+            self.commit(settings).await?;
             let mut nodes = self.visible(self.tree.list(from.id));
             while let Some((_, node)) = nodes.try_next().await? {
                 match self

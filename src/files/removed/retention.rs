@@ -13,7 +13,8 @@ use pinfold_peer::pins::summary::RequestStatus;
 use pinfold_peer::timers::Timers;
 use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{
-    EntryId, Lineage, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, Tree, LINKED, REMOVED, ROOT,
+    EntryId, Lineage, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, Retention, Tree, LINKED,
+    REMOVED, ROOT,
 };
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -22,9 +23,6 @@ use std::time::Duration;
 const MIN_EVICTION_AGE: Duration = Duration::from_secs(48 * 3_600);
 /// November 2026, in nanoseconds since 1970. An earlier removal time must come from an unset clock.
 const EARLIEST_REMOVAL: i64 = 1_793_491_200_000_000_000;
-
-/// The longest time in Removed that a folder can have.
-const MAX_KEEP: Duration = pinfold_state::tree::Retention::LONGEST;
 
 /// How many lines are traced in one pass over the moves.
 const TRACED_LINES: usize = 2_000;
@@ -94,7 +92,7 @@ impl Files {
             self.principal
                 .check_admin("set how long files stay in Removed for a folder that is not their own")?;
         }
-        if !what.node.is_folder() || seconds > Some(MAX_KEEP.as_secs()) {
+        if !what.node.is_folder() || seconds > Some(Retention::LONGEST.as_secs()) {
             return Err(Error::invalid(
                 "the time in Removed can only be set on a folder, and can be at most 100 years",
             ));
@@ -165,7 +163,7 @@ impl Files {
         if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_history()? {
             return Ok(());
         }
-        let settings = &self.service.local.settings;
+        let (settings, began) = (&self.service.local.settings, self.tree.0.applied().index);
         let now = RetentionClock {
             marks: self.marks(ages).await?,
             wall: self.service.local.confirmed_time().await?,
@@ -218,7 +216,9 @@ impl Files {
             let quota =
                 if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin, &node)? };
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
-                && now.has_passed(&node, MIN_EVICTION_AGE);
+                && now.has_passed(&node, MIN_EVICTION_AGE)
+// Its folder may have been moved under this quota since the moves were read.
+&& self.tree.moves_from(began + 1).next().is_none();
             // The entry was removed by a board whose clock was unset. Stamp it with the current time.
             if origin.at < EARLIEST_REMOVAL && crate::now() >= EARLIEST_REMOVAL {
                 self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])

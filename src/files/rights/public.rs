@@ -6,7 +6,8 @@ use cid::Cid;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_base::types::PUBLIC_KEY;
+use pinfold_base::types::{PublicScope, PUBLIC_KEY};
+use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
@@ -40,7 +41,10 @@ impl Files {
     fn marked(&self, what: &NodePath) -> Result<Option<(String, bool)>> {
         let entries = self.service.local.publicity()?.entries;
         for node in what.nodes() {
-            if entries.contains(&node.id) || self.marked_pin(node.cid())?.is_some() {
+            let pin = node.cid().map_or(Ok(None), |cid| self.service.local.find(&cid))?;
+            if entries.contains(&node.id)
+                || pin.is_some_and(|pin| is_public(&pin, PublicScope::Marked, &self.tree))
+            {
                 return Ok(Some((node.name.clone(), node.id == what.node.id)));
             }
         }
@@ -67,7 +71,6 @@ impl Files {
     }
 
     async fn unmark(&self, what: &NodePath) -> Result<()> {
-        self.check_owner(what)?;
         if let Some((folder, false)) = self.marked(what)? {
             return Err(Error::conflict(format!(
                 "{:?} is in the public folder {folder:?}: move it out of there",
@@ -201,6 +204,7 @@ impl Files {
         });
         // Outer folders first.
         for path in marked.await?.into_iter().rev() {
+            self.check_owner(&path)?;
             // The pin's own mark keeps it off a board that shares everything.
             self.unmark(&path).await?;
         }

@@ -20,7 +20,7 @@ pub mod tokens;
 mod vault;
 
 pub use failures::LoginFailures;
-pub use vault::{fingerprint, Vault};
+pub use vault::{fingerprint, Vault, FILE as VAULT_FILE};
 
 use authority::CertificateAuthority;
 use parking_lot::Mutex;

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "vault.json";
+pub const FILE: &str = "vault.json";
 
 pub fn fingerprint(secret: &str) -> Fingerprint {
     Sha256::digest(secret).into()

@@ -43,6 +43,7 @@ impl PinService {
         let knows_clients = self.local.cluster_version() >= version::ENDING_MARKS;
         let is_repeated = |known: &&PinRequest| known.is_repeated_by(&request, knows_clients);
         if let Some((old, repeated)) = instead_of.zip(known.iter().find(is_repeated)) {
+            self.local.catch_up().await?;
             // A repetition adds no request, so ending the one that it repeats would leave none. If the old one is
             // gone, the first attempt has replaced it.
             let exists = |pin: Pin| {

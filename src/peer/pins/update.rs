@@ -33,10 +33,9 @@ impl PinService {
             return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));
         }
         let is_shown = tree.shows(&record, &Viewer::Other)?;
-        let mark = if is_shown {
-            self.updated_mark(&record, target.as_ref())?
-        } else {
-            target.is_none().then_some(false)
+        let mark = match &target {
+            None if !is_shown => Some(false),
+            target => self.updated_mark(&record, target.as_ref())?.filter(|is_public| is_shown || !is_public),
         };
         let mut pin = Pin {
             cid,

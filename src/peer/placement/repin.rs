@@ -48,7 +48,7 @@ pub(crate) use verifier::{CopyVerifier, WORKERS as VERIFIERS};
 
 use super::PlacementService;
 use crate::monitor::liveness::{Liveness, Presence};
-use crate::monitor::{DRAINED, PING};
+use crate::monitor::{DRAINED, FREE_SPACE, PING};
 use crate::rpc::Handlers;
 use async_channel::Receiver;
 use async_trait::async_trait;
@@ -235,7 +235,7 @@ struct ClusterView {
     closed: Vec<Candidate>,
     /// The candidates that have returned from an outage; empty unless the boards' tags differ.
     returned: Vec<PeerId>,
-    /// The live peers with less free space than [`MIN_FREE_SPACE`].
+    /// The live peers with less free space than [`MIN_FREE_SPACE`], or that have stopped reporting it.
     full: Vec<PeerId>,
 }
 
@@ -325,8 +325,11 @@ impl PlacementService {
                     (Presence::Live, Some(without)) => without,
                     (presence, _) => presence,
                 };
+                // A board with a read-only disk stops reporting its space, and cannot repair a copy either.
+                let is_stale = settings.allocate_by.iter().any(|name| name == FREE_SPACE)
+                    && liveness.presence(monitor.valid_until(FREE_SPACE, &peer)) == Presence::Gone;
                 if presence == Presence::Live
-                    && monitor.free_space(&peer).is_some_and(|free| free < MIN_FREE_SPACE)
+                    && (is_stale || monitor.free_space(&peer).is_some_and(|free| free < MIN_FREE_SPACE))
                 {
                     full.push(peer);
                 }

@@ -507,6 +507,8 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &["n"], "show what would change, without changing anything"),
         managed: Option<String> = Flag::value("managed", &["m"], "FILE", "first undo what was set with the same FILE \
             before, which keeps a record"),
+        keep_edits: bool = Flag::switch("keep-edits", &[], "with --managed: leave a key as it is now if the last run \
+            gave it the same value"),
         [words: Vec<String>]
     }
 

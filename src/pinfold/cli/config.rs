@@ -50,6 +50,8 @@ pub fn set(folder: &PeerFolder, args: &ConfigSet, encoding: Encoding) -> Outcome
     }
     let managed = args.managed.as_ref().map(Path::new);
     let lock = if args.dry_run { None } else { Some(edit::lock(folder)?) };
+    let record =
+        managed.filter(|_| args.keep_edits).map(|path| given.keep_edits(folder, path)).transpose()?;
     let plan = ConfigEdit::plan(folder, &given, managed, &Env::process())?;
     warn(&plan.warnings)?;
     if let Err(error) = check_files(&plan.after, folder) {
@@ -80,6 +82,7 @@ pub fn set(folder: &PeerFolder, args: &ConfigSet, encoding: Encoding) -> Outcome
         return encoding.print_json(&result);
     }
     plan.apply(folder, managed)?;
+    record.map_or(Ok(()), |record| record.save())?;
     drop(lock);
     if count == 0 {
         writeln!(out, "nothing to do: {} already has these values", path.display())?;

@@ -6,6 +6,7 @@
 use super::offline::replayed;
 use pinfold_base::durable;
 use pinfold_base::error::{Error, Result};
+use pinfold_cluster::accounts::VAULT_FILE;
 use pinfold_cluster::{FormerCluster, LeftoverList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
@@ -48,14 +49,13 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
 
 /// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.
 pub(super) fn keep_vault(folder: &PeerFolder, data: &Path) {
-    const VAULT: &str = "vault.json";
-    let copied = match std::fs::read(folder.path().join(VAULT)) {
+    let copied = match std::fs::read(folder.path().join(VAULT_FILE)) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
-        read => {
-            read.map_err(Error::from).and_then(|secrets| durable::write_private(&data.join(VAULT), &secrets))
-        }
+        read => read
+            .map_err(Error::from)
+            .and_then(|secrets| durable::write_private(&data.join(VAULT_FILE), &secrets)),
     };
     if let Err(error) = copied {
-        log::warn!(target: "service", "cannot keep a copy of {VAULT} with the former cluster's data: {error}");
+        log::warn!(target: "service", "cannot keep a copy of {VAULT_FILE} with the former cluster's data: {error}");
     }
 }

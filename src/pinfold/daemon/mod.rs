@@ -38,6 +38,7 @@ pub(crate) mod signals;
 mod switch;
 mod watchdog;
 mod witness;
+mod witness_handover;
 
 pub use crate::compat::upgrade::{state_upgrade, UpgradeOutcome};
 pub use import::{state_import, ExpiryResolver, ImportOutcome, ImportOverrides};

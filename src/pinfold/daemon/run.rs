@@ -11,7 +11,8 @@ use super::restart::{restart, RecoveryOrder};
 use super::signals::StopSignals;
 use super::{
     build, certificates, fresh, intents, keys, leftovers, legacy, mounts, name, nearby, notify, opening,
-    print_line, process, reconnect, scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
+    print_line, process, reconnect, scrub, watchdog, witness, witness_handover, DaemonOptions, RunMode,
+    STOP_LIMIT,
 };
 use crate::compat::upgrade::{self, UpgradeOutcome};
 use libp2p::multiaddr::Protocol;
@@ -74,6 +75,8 @@ pub(super) enum StopReason {
     Rejoin(Vec<Multiaddr>),
     /// The peer's empty cluster has dissolved in favour of the one at these addresses.
     Dissolved(Vec<String>),
+    /// The other boards have verified their copies.
+    BecomeWitness,
 }
 
 /// Runs a peer until it is told to stop.
@@ -104,8 +107,13 @@ pub fn run(options: DaemonOptions) -> Result<()> {
         if matches!(ending, StopReason::Superseded(_)) && peer.cluster.recovery().must_wait().await {
             ending = Box::pin(peer.stand_by(&mut stop)).await;
         }
-        let restarts =
-            matches!(ending, StopReason::ContinueAlone(_) | StopReason::Rejoin(_) | StopReason::Dissolved(_));
+        let restarts = matches!(
+            ending,
+            StopReason::ContinueAlone(_)
+                | StopReason::Rejoin(_)
+                | StopReason::Dissolved(_)
+                | StopReason::BecomeWitness
+        );
         notify::notify(if restarts { "WATCHDOG=1" } else { "STOPPING=1" });
         peer.tasks.clear();
         let is_signalled = Arc::new(AtomicBool::new(false));
@@ -120,7 +128,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
                 Err(restart(&options, None))
             }
             // After a failure, a restart would only end here again.
-            StopReason::Dissolved(_) if !is_signalled.load(Ordering::Relaxed) => {
+            StopReason::Dissolved(_) | StopReason::BecomeWitness if !is_signalled.load(Ordering::Relaxed) => {
                 result.and_then(|()| Err(restart(&options, None)))
             }
             _ => result,
@@ -236,12 +244,14 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
             let (log, state) = store::open(&data)?;
             let state: Arc<dyn StateStore> = Arc::new(state);
             scrub::before_start(&state)?;
-            let log_end = if is_witness { state.applied() } else { intents::restore(&log, &state, me)? };
-            Ok((log, state, log_end))
+            let hands_over = witness_handover::is_due(&state, me, &data, is_witness)?;
+            let log_end =
+                if is_witness && !hands_over { state.applied() } else { intents::restore(&log, &state, me)? };
+            Ok((log, state, log_end, hands_over))
         })
         .await
     };
-    let (log, state, log_end) = match opened {
+    let (log, state, log_end, hands_over) = match opened {
         Ok(opened) => opened,
         Err(error) => {
             let folder = folder.clone();
@@ -250,6 +260,11 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     };
 
     drop(stage);
+    if hands_over {
+        witness::check_can_become_witness(&state, identity.peer_id()).await?;
+        config.consensus.witness = false;
+        config.check_exposure(options.insecure_no_secret).context(folder.service_json().display())?;
+    }
     let stage = notify::LongOperation::begin("looking for the cluster", ENTER_LIMIT);
     let ring = keys::at_start(&mut config, &*state)?;
     let (content, follows) = keys::of_node(&config, &folder, &ring, &*state)?;
@@ -378,7 +393,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     if let Some(Err(error)) = &recovered {
         cluster.recovery().report_failure(error);
     }
-    let control = DaemonControl { folder: folder.clone(), cluster: cluster.clone(), stop };
+    let control = DaemonControl { folder: folder.clone(), cluster: cluster.clone(), stop: stop.clone() };
     let listeners = Listeners::open(&config, &folder, &cluster, Arc::new(control)).await?;
     // Without a majority, an existing member starts anyway and serves reads. Only a new member must catch up
     // first.
@@ -421,6 +436,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let certificates = certificates::watch(&cluster, &config, &folder);
     let runner = Arc::new(ChildRunner::new(&config, &folder, super::restart::own_program));
     let backup_jobs = (!config.consensus.witness).then(|| cluster.backup_jobs().run_with(runner));
+    let handover = hands_over.then(|| runtime::spawn(witness_handover::run(cluster.clone(), me, data, stop)));
     Ok(RunningPeer {
         folder,
         config,
@@ -443,6 +459,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
             .chain([runtime::spawn(watch), notifier, state_check])
             .chain(certificates)
             .chain(backup_jobs)
+            .chain(handover)
             .collect(),
     })
 }
@@ -635,6 +652,7 @@ impl RunningPeer {
             StopReason::Superseded(into) => {
                 log::warn!(target: "service", "the cluster was recovered without this peer, as {into:016x}: stopping")
             }
+            StopReason::BecomeWitness => log::info!(target: "service", "restarting as a witness"),
             StopReason::Failed(reason) => log::error!(target: "service", "stopping: {reason}"),
             StopReason::ContinueAlone(_) => {
                 log::warn!(target: "service", "restarting, to continue without the other boards")

@@ -1,9 +1,10 @@
 //! Startup checks for the `consensus.raft.witness` setting.
 //!
-//! The setting alone decides what this process does: a witness opens no IPFS node and fetches no content. The
+//! A witness opens no IPFS node and fetches no content. The
 //! other peers learn of it from the replicated state, which this peer updates once it runs
-//! (`Consensus::update_self`). So that no content is lost in between, a peer that still holds copies refuses
-//! to start as a witness. It also refuses if the cluster's version is too old for witnesses.
+//! (`Consensus::update_self`). So that no content is lost in between, a peer that pins name as a holder
+//! refuses to start as a witness, and one with content that is on every board first [hands that
+//! over](super::witness_handover). It also refuses if the cluster's version is too old for witnesses.
 
 use futures::StreamExt;
 use libp2p::PeerId;

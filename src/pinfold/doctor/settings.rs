@@ -8,7 +8,9 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::lookup::{self, hint};
 use pinfold_base::snap;
 use pinfold_base::tls::CertificateState;
+use pinfold_cluster::accounts::VAULT_FILE;
 use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolder};
+use pinfold_state::store::rotate;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -65,8 +67,14 @@ fn editor(folder: &PeerFolder) -> String {
 /// Files with secrets, and who can read them.
 fn modes(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     let mut files: Vec<PathBuf> = vec![folder.service_json(), folder.identity_json()];
-    files
-        .extend(["content-keys.json", "vault.json", "certificate.json"].map(|name| folder.path().join(name)));
+    files.extend(["content-keys.json", VAULT_FILE, "certificate.json"].map(|name| folder.path().join(name)));
+    let data = config.resolve(folder, &config.consensus.data_folder);
+    files.extend(
+        (0..config.consensus.backups_rotate.max(1) as usize)
+            .map(|number| rotate::old_name(&data, number))
+            .take_while(|old| pinfold_base::lookup::exists(old) == Ok(true))
+            .map(|old| old.join(VAULT_FILE)),
+    );
     for api in config.http_listeners().filter(HttpListener::tls) {
         files.push(config.resolve(folder, api.ssl_key_file));
     }

@@ -4,15 +4,15 @@
 //! one rename, oldest first, so a crash can leave a gap in the numbers but never a collision.
 
 use super::files;
-use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::lookup;
+use pinfold_base::{durable, lookup};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// How many numbers beyond `keep` are checked for folders left over from a higher setting.
 const MAX_SURPLUS: usize = 64;
-fn old(dir: &Path, number: usize) -> PathBuf {
+
+pub fn old_name(dir: &Path, number: usize) -> PathBuf {
     let mut name = dir.as_os_str().to_os_string();
     name.push(format!(".old.{number}"));
     PathBuf::from(name)
@@ -21,7 +21,7 @@ fn old(dir: &Path, number: usize) -> PathBuf {
 /// The first of these numbers that has no folder, or else their end.
 fn first_gap(dir: &Path, numbers: Range<usize>) -> Result<usize> {
     for number in numbers.clone() {
-        if !lookup::exists(&old(dir, number))? {
+        if !lookup::exists(&old_name(dir, number))? {
             return Ok(number);
         }
     }
@@ -52,16 +52,16 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
     let filled = first_gap(dir, 0..keep)?;
     let surplus = keep..first_gap(dir, keep..keep + MAX_SURPLUS)?;
     if filled == keep {
-        files::remove_dir(&old(dir, keep - 1))?;
+        files::remove_dir(&old_name(dir, keep - 1))?;
     }
     for number in (0..filled.min(keep - 1)).rev() {
-        rename(&old(dir, number), &old(dir, number + 1))?;
+        rename(&old_name(dir, number), &old_name(dir, number + 1))?;
     }
-    let newest = old(dir, 0);
+    let newest = old_name(dir, 0);
     rename(dir, &newest)?;
     super::lmdb::release(&newest);
     for number in surplus {
-        files::remove_dir(&old(dir, number))?;
+        files::remove_dir(&old_name(dir, number))?;
     }
     durable::sync_folder(parent)?;
     Ok(Some(newest))
@@ -69,7 +69,7 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
 
 /// Whether earlier data of `dir` has been moved aside.
 pub fn has_old(dir: &Path) -> Result<bool> {
-    lookup::exists(&old(dir, 0))
+    lookup::exists(&old_name(dir, 0))
 }
 
 #[cfg(test)]
@@ -93,30 +93,33 @@ mod tests {
         assert_eq!(rotate(&dir, 3).expect("nothing there"), None);
         for n in 0..5 {
             make(&dir, &n.to_string());
-            assert_eq!(rotate(&dir, 3).expect("rotate"), Some(old(&dir, 0)));
+            assert_eq!(rotate(&dir, 3).expect("rotate"), Some(old_name(&dir, 0)));
             assert!(!dir.exists());
         }
-        let kept: Vec<_> = (0..4).map(|n| read(&old(&dir, n))).collect();
+        let kept: Vec<_> = (0..4).map(|n| read(&old_name(&dir, n))).collect();
         assert_eq!(kept, [Some("4".into()), Some("3".into()), Some("2".into()), None]);
         // Fewer are to be kept from now on.
         make(&dir, "5");
         rotate(&dir, 1).expect("rotate");
-        let kept: Vec<_> = (0..3).map(|n| read(&old(&dir, n))).collect();
+        let kept: Vec<_> = (0..3).map(|n| read(&old_name(&dir, n))).collect();
         assert_eq!(kept, [Some("5".into()), None, None]);
         make(&dir, "gone");
         assert_eq!(rotate(&dir, 0).expect("delete"), None);
         assert!(!dir.exists());
-        assert_eq!(read(&old(&dir, 0)), Some("5".into()));
+        assert_eq!(read(&old_name(&dir, 0)), Some("5".into()));
     }
 
     #[test]
     fn a_gap_left_by_a_crash_is_filled() {
         let temp = tempfile::tempdir().expect("tempdir");
         let dir = temp.path().join("state");
-        make(&old(&dir, 1), "old");
+        make(&old_name(&dir, 1), "old");
         make(&dir, "new");
         rotate(&dir, 3).expect("rotate");
-        assert_eq!((read(&old(&dir, 0)), read(&old(&dir, 1))), (Some("new".into()), Some("old".into())));
+        assert_eq!(
+            (read(&old_name(&dir, 0)), read(&old_name(&dir, 1))),
+            (Some("new".into()), Some("old".into()))
+        );
     }
 
     #[test]

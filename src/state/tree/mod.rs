@@ -96,7 +96,8 @@ pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
 pub use readers::{narrowed, opens_wider};
 pub use restore::{
-    content_fingerprint, RestoreClaim, RestoreId, RestoreLookup, RestoreStep, UnfinishedRestore, MAX_HIDDEN,
+    content_fingerprint, RestoreClaim, RestoreId, RestoreLookup, RestoreStep, UnfinishedRestore,
+    FIRST_IMPORT_ID, MAX_HIDDEN,
 };
 pub use retention::{Remnant, Retention};
 pub use rows::LeaderNote;

@@ -26,6 +26,9 @@ pub const MAX_HIDDEN: usize = 1 << 14;
 /// The same for every run that restores the same things from the same backup.
 pub type RestoreId = u64;
 
+/// Ids from this one up belong to imports from Kubo, which bring back nothing that a backup has.
+pub const FIRST_IMPORT_ID: RestoreId = u64::MAX << 40;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreStep {
     /// Starts a restore, or notes that it is still running.

@@ -69,3 +69,16 @@ fn moving_the_folder_around_a_restricted_one_does_not_open_it() {
     board.does(&["mv", "Tax", "ann/Old"]);
     board.refuses(&["mv", "ann/Old", "/"], "is restricted");
 }
+
+#[test]
+fn a_later_folder_of_the_same_name_shows_its_owner_no_link() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    board.add_user("admin", &[]);
+    let ann = board.add_user("ann", &["--role=member"]);
+    for command in ["mkdir Family", "share Family", "rm Family", "mkdir Family", "access Family --owner=ann"]
+    {
+        board.does(&Vec::from_iter(command.split(' ')));
+    }
+    assert_eq!(ann.json(board, "GET /links", ""), serde_json::json!([]));
+}

@@ -33,3 +33,20 @@ fn a_folder_that_is_restored_into_its_namesake_brings_its_settings() {
     let stat = board.json("GET", "/files/F?format=stat");
     assert_eq!([&stat["keep"], &stat["quota"]], [3_600, 1_000]);
 }
+
+#[test]
+fn a_restored_folder_does_not_shorten_the_retention_of_the_files_that_it_joins() {
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    for command in
+        ["mkdir -p F/short F/long", "keep F/short 1h", "keep F/long 52w", "rm F", "mkdir -p F/short F/long"]
+    {
+        board.does(&Vec::from_iter(command.split(' ')));
+    }
+    board.put("F/short/a", "a");
+    board.put("F/long/b", "b");
+    let keep = |name| board.json("GET", &format!("/files/F/{name}?format=stat"))["keep"].as_u64();
+    let inherited = keep("short");
+    board.does(&["removed", "--restore", "F"]);
+    assert_eq!([keep("short"), keep("long")], [inherited, Some(52 * 7 * 86_400)]);
+}

@@ -38,7 +38,9 @@ fn the_files_of_a_plain_pin_outlast_its_root_and_the_index() {
 #[test]
 #[ignore = "slow: waits for the lost block"]
 fn a_damaged_folder_is_whole_again_once_its_lost_file_is_given_up() {
-    let cluster = Cluster::of(1);
+    // The folder waits for the lost block for one `pin_timeout`.
+    let cluster =
+        Cluster::with(1, |_, config| config["ipfs_connector"]["embedded"]["pin_timeout"] = "2s".into());
     let (board, album) = (&cluster.peers[0], add_album(&cluster));
     rot(board, b"the only copy", &album);
     for file in ["album/other", "album/bad-name"] {

@@ -4,8 +4,7 @@
 //! root.
 
 use crate::support;
-use crate::support::checks::assert_alive;
-use crate::support::checks::output_text;
+use crate::support::checks::{assert_alive, output_text};
 
 use serde_json::Value;
 use std::path::PathBuf;
@@ -422,4 +421,34 @@ fn a_peer_whose_whole_folder_is_unmounted_ends_and_begins_nothing_in_its_place()
     disk.plug_in();
     peer.start(&["daemon"]);
     assert_eq!((peer.id(), peer.pinned_cids()), (id, vec![cid_of(1)]));
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_damaged_copy_on_a_read_only_disk_gets_another_holder() {
+    let tmp = tempfile::tempdir().unwrap();
+    let Some(disk) = LoopDisk::new(&tmp.path().join("disk.img"), &tmp.path().join("disk"), 160) else {
+        return;
+    };
+    let cluster = crate::support::cluster::Cluster::with(3, |n, config| {
+        config["cluster"]["repin_grace"] = "2s".into();
+        config["cluster"]["disable_repinning"] = false.into();
+        config["cluster"]["state_sync_interval"] = "2s".into();
+        config["informer"]["disk"]["metric_ttl"] = "4s".into();
+        if n == 1 {
+            config["ipfs_connector"]["embedded"]["data_folder"] = disk.at.join("ipfs").to_str().into();
+        }
+    });
+    let [healthy, failing, spare] = &cluster.peers[..] else { panic!("three peers") };
+    let holders = format!("--allocations={},{}", healthy.id(), failing.id());
+    let cid =
+        healthy.add_bytes("file", "the key is under the mat", &["--rmin=2", "--rmax=2", &holders, "--wait"]);
+    failing.does(&["scrub", "--wait"]);
+    crate::support::damage::overwrite(&disk.at, b"under the mat");
+    rustix::fs::syncfs(std::fs::File::open(&disk.at).unwrap()).unwrap();
+    disk.turn_read_only();
+    failing.ctl(&["--timeout=5", "cat", &cid]);
+    crate::support::files::becomes("pinned", || {
+        healthy.json("GET", &format!("/pins/{cid}"))["peer_map"][spare.id()]["status"].take()
+    });
 }

@@ -344,7 +344,7 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
         assert!(!ok(cluster.peers[0].ctl(&["cat", c])).is_empty());
     }
     cluster.peers[3].stop();
-    cluster.peers[3].refuses(&["state", "recover", "--force"], "a witness has no keys");
+    cluster.peers[3].refuses(&["state", "recover", "--force", "--yes"], "a witness has no keys");
     // `--witness` is refused if the configuration disagrees. Clearing the setting makes the peer a voter
     // again.
     witness(&cluster.peers[3], false);
@@ -454,10 +454,21 @@ fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
 
 #[test]
 #[ignore = "slow: long waits"]
-fn a_drain_fails_while_no_other_board_has_what_all_should_keep() {
-    let cluster = Cluster::with(2, |n, config| {
+fn a_member_becomes_a_witness_only_when_another_board_has_its_content() {
+    let mut cluster = Cluster::with(2, |n, config| {
         config["ipfs_connector"]["embedded"]["storage_max"] = ["1GB", "1MB"][n].into()
     });
-    cluster.peers[0].put("film", crate::support::recovery::noise(1, 2_000_000));
-    cluster.peers[0].refuses(&["drain", "p0"], "no verified copies");
+    let [holder, small] = &mut cluster.peers[..] else { panic!("two peers") };
+    let (id, film) = (holder.id(), support::recovery::noise(1, 2_000_000));
+    holder.put("film", &film);
+    holder.stop();
+    holder.edit(|config| config["consensus"]["raft"]["witness"] = true.into());
+    holder.start(&["daemon"]);
+    support::files::becomes(true, || holder.log().contains("no verified copies"));
+    wait_role(small, &id, "voter");
+    small.stop();
+    small.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = "1GB".into());
+    small.start(&["daemon"]);
+    wait_role(small, &id, "witness");
+    assert!(small.ctl(&["cat", "film"]).stdout == film);
 }

@@ -290,6 +290,8 @@ fn a_relay_does_not_pass_off_what_it_lacks_as_deleted() {
     let (sites, third) =
         (Sites::new(&[("a", "first"), ("sub/lost", "the only copy"), ("z", "last")]), Cluster::of(1));
     let ((harbour, boat), relay) = (sites.boards(), &third.peers[0]);
+    // More than a mirror lists.
+    (0..25).for_each(|n| drop(harbour.put(&format!("Charts/twin-{n}"), "the only copy")));
     sites.trip();
     let [to_relay, to_boat] = ["in", "out"].map(|name| third.local(name, &[("mine", "")]));
     relay.does(&["mirror", "add", "Charts", "--limit=1MB", "--name", &sites.name]);
@@ -304,5 +306,6 @@ fn a_relay_does_not_pass_off_what_it_lacks_as_deleted() {
         ["updated", "written", "updated"]
     );
     assert_eq!(boat.read("Charts/sub/lost"), "the only copy");
+    assert_eq!(boat.names("Charts").len(), 28);
     assert_eq!(boat.mirror()["skipped"]["first"][0][0], "Charts/sub/lost");
 }

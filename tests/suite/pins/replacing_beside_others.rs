@@ -100,3 +100,31 @@ fn a_restricted_version_has_a_private_successor_and_outlasts_a_restore() {
     fresh.peers[0].wait_rounds("tree-expiry", 3);
     assert!(fresh.peers[0].does(&["removed"]).contains("Tax/old"));
 }
+
+#[test]
+fn an_update_leaves_the_replaced_request_of_a_program_alone() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    board.add_bytes("one", 1_u64.to_be_bytes(), &["--cid-version=1"]);
+    request(board, &request(board, "", 1), 2);
+    request(board, "", 1);
+    update(board, &cid_of(1), 3);
+    board.does(&["pin", "rm", "--ns", &cid_of(3)]);
+    crate::support::files::becomes(true, || {
+        board.does(&["status"]).contains(&format!("kept until {}", cid_of(2)))
+    });
+}
+
+#[test]
+fn a_refused_upload_leaves_the_expiry_of_the_pin_with_its_name() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    provide(board, 1);
+    pin(board, &cid_of(1), &["--name=site", "--expire-in=1h"]);
+    let expiry = record(board, &cid_of(1))["expire_at"].take();
+    assert_eq!(
+        send(board.rest(), "POST", "/add?replace=site", &Login::default().0, Some(b"cut")).unwrap().status,
+        400
+    );
+    assert_eq!(record(board, &cid_of(1))["expire_at"], expiry);
+}

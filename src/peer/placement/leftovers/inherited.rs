@@ -12,7 +12,7 @@ use pinfold_base::error::{Context as _, Result};
 use pinfold_base::runtime;
 use pinfold_net::rpc::Method;
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::tree::{Tree, ROOT};
+use pinfold_state::tree::{Lookup as _, Tree};
 use pinfold_state::Pin;
 use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use pinfold_tracker::TableReader;
@@ -34,7 +34,12 @@ pub(super) fn claims_of(pin: &Pin, tree: &Tree) -> Result<u64> {
         .iter()
         .fold((plain ^ pin.expire_at.secs) as u64, |sum, request| sum.wrapping_add(request.id));
     tree.any_user(&pin.cid, |entry| {
-        sum = sum.wrapping_add(entry.node.id.rotate_left(u32::from(entry.area() == ROOT)));
+        let expires = entry.node.terms.claim.added().and_then(|added| added.expires).unwrap_or(0) as u64;
+        let origin = entry.top().and_then(|top| top.origin.as_ref());
+        let folder = origin.map_or(Ok(None), |origin| tree.path_to(origin.folder))?;
+        let keep = folder.and_then(|folder| folder.keep()).unwrap_or(0);
+        let removed = origin.map_or(0, |origin| origin.at as u64);
+        sum = [entry.node.id, expires, keep, removed].into_iter().fold(sum, u64::wrapping_add);
         Ok(false)
     })?;
     Ok(sum)

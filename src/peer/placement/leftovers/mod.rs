@@ -290,7 +290,6 @@ impl LeftoverWorker {
         LeftoverWorker {
             service: service.clone(),
             backoff: Backoff::new(MIN_PAUSE, MAX_PAUSE),
-
             idle_at: None,
         }
     }

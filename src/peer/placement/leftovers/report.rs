@@ -31,6 +31,8 @@ const DELETE_THESE: Method<Vec<Vec<u8>>, u64> =
     Method::of_holders("cluster.delete_these_leftovers", Duration::from_secs(600));
 /// Most leftovers that a board lists.
 const MAX_LISTED: u32 = 500;
+/// A busy board can miss the short time limit of [`LIST`].
+const LIST_RETRIES: u32 = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leftover {
@@ -112,6 +114,17 @@ impl PlacementService {
 
     fn leftover_handle(&self, board: PeerId, pin: &Leftover) -> String {
         format!("{:016x}", self.leftovers.handles.hash_one((board, &pin.cid)))
+    }
+
+    pub(crate) async fn has_leftovers(&self, board: PeerId) -> Result<bool> {
+        let mut retries = 0..LIST_RETRIES;
+        loop {
+            match self.local.rpc.ask(board, &LIST, &0).await {
+                Err(error) if LIST.is_unknown(&error) => return Ok(false),
+                Err(_) if retries.next().is_some() => pinfold_base::runtime::sleep(super::MIN_PAUSE).await,
+                answer => return Ok(answer?.0 > 0),
+            }
+        }
     }
 
     /// The boards in reach that have leftovers, each with at most `limit` of them.

@@ -57,13 +57,12 @@ impl PlacementService {
     }
 
     async fn drain_one(
-        self: &Arc<Self>,
+        &self,
         peer: PeerId,
         undo: bool,
         sender: &Sender<MoveProgress>,
     ) -> Result<MoveProgress> {
         let outcome = self.set_drained(peer, !undo).await;
-        let hands_over = outcome.is_ok() && self.local.holder_ids().len() > 1;
         match outcome {
             Ok(()) if undo => {
                 let message = format!("{} accepts pins again", self.local.describe(&peer));
@@ -84,7 +83,7 @@ impl PlacementService {
             }
         }
         let last = self.vacate(peer, Some(sender.clone())).await?;
-        self.with_those_everywhere(last, hands_over.then_some(peer)).await
+        self.with_those_everywhere(last).await
     }
 
     /// Sets or clears a peer's drained flag.
@@ -101,21 +100,12 @@ impl PlacementService {
 
     /// Adds the pins that are kept on every board to the final report. They cannot be moved, so the user
     /// needs advice on them.
-    /// The `drained` peer may be about to become a witness, so it must not have their only copies.
-    async fn with_those_everywhere(
-        self: &Arc<Self>,
-        mut last: MoveProgress,
-        drained: Option<PeerId>,
-    ) -> Result<MoveProgress> {
-        let everywhere =
-            |pins: Vec<Pin>| Vec::from_iter(pins.iter().filter(|pin| pin.is_everywhere()).map(|pin| pin.cid));
-        let mut pages = self.local.pages_of_pins(PAGE, everywhere);
+    async fn with_those_everywhere(&self, mut last: MoveProgress) -> Result<MoveProgress> {
+        let count = |pins: Vec<Pin>| pins.iter().filter(|pin| pin.is_everywhere()).count() as u64;
+        let mut pages = self.local.pages_of_pins(PAGE, count);
         let mut stay = 0;
         while let Some(some) = pages.next().await.transpose()? {
-            stay += some.len() as u64;
-            if let Some(peer) = drained {
-                self.hand_over_last_copies(peer, &some).await?;
-            }
+            stay += some;
         }
         if stay == 0 {
             return Ok(last);

@@ -90,8 +90,7 @@ impl Handover<'_> {
         Ok(())
     }
 
-    /// Returns the pins that no other holder has whole and that the
-    /// leaving peer has blocks of.
+    /// Returns the pins that no other holder has whole and that the leaving peer has blocks of.
     async fn last_copies_among(&self, cids: &[Cid]) -> Result<Vec<Cid>> {
         let copies = self.service.whole_copies(cids, self.peer).await?.into_iter();
         let cids = Vec::from_iter(copies.filter(|(_, holders)| holders.is_empty()).map(|(cid, _)| cid));
@@ -121,7 +120,17 @@ impl Handover<'_> {
         let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
             repin::removal(peer, &pin.holders, known.holder_state)
         };
-        let report = |waiting| (self.tell)(progress(through, self.unread, waiting));
+        let report = |waiting: PendingCounts| {
+            let (mut progress, view) = (progress(through, self.unread, waiting), self.service.local_view());
+            let is_awaited =
+                |board: &&PeerId| waiting.copying > 0 && view.of(board) == repin::HolderState::Silent;
+            for board in view.holder_state.keys().filter(is_awaited) {
+                progress
+                    .message
+                    .push_str(&format!("; {} is out of reach", self.service.local.describe(board)));
+            }
+            (self.tell)(progress);
+        };
         let stuck = self.service.until_agreed(cids, matters, choose, report).await?;
         if let Some(cid) = stuck.first() {
             return Err(Error::conflict(format!(
@@ -159,17 +168,6 @@ fn progress(through: u64, unread: u64, waiting: PendingCounts) -> MoveProgress {
 }
 
 impl PlacementService {
-    /// Returns when `peer` has the only copy of none of these pins.
-    #[boxed]
-    pub(super) async fn hand_over_last_copies(self: &Arc<Self>, peer: PeerId, cids: &[Cid]) -> Result<()> {
-        let mut handover = Handover { service: self, peer, tell: &|_| {}, verified: 0, unread: 0 };
-        for page in cids.chunks(PAGE) {
-            let last_copies = handover.last_copies_among(page).await?;
-            handover.check(last_copies).await?;
-        }
-        Ok(())
-    }
-
     /// Returns when everything that `peer` holds has verified copies on other boards, however long that
     /// takes.
     ///
@@ -182,7 +180,7 @@ impl PlacementService {
         peer: PeerId,
         tell: &(dyn Fn(MoveProgress) + Sync),
     ) -> Result<()> {
-        if self.boards_with_leftovers(0).await.iter().any(|board| board.peer == peer.to_string()) {
+        if self.has_leftovers(peer).await? {
             return Err(Error::conflict(here(
                 "it has the only copies of leftovers: keep or delete those first, with `pinfold leftovers`",
             )));
