@@ -64,7 +64,7 @@ _pinfold_at() {
     'config check')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'config set')
-        flags='--stdin -i --dry-run -n --managed -m --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
+        flags='--stdin -i --dry-run -n --managed -m --keep-edits --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'config keys')
         flags='--markdown --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'overview')

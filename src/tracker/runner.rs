@@ -838,8 +838,11 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
         }
     }
     let pruned_from = if pin.is_only_filed() { inner.replaced_by(&pin.cid)? } else { None };
+    // Kubo's update trusts the blocks that both versions share.
+    let former = pin.pin_update.map_or(Ok(None), |old| inner.record(&old.to_bytes()))?;
+    let updated_from = pin.pin_update.filter(|_| former.is_none_or(|record| record.is_held()));
     // The nodes of the other members are not named: the cluster keeps all IPFS nodes connected.
-    let (update_from, providers) = (pruned_from.or(pin.pin_update), pin.origins);
+    let (update_from, providers) = (pruned_from.or(updated_from), pin.origins);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
     let moved = Arc::new(LastProgress::new(inner.now()));
     let running = inner.progress_table.begin(&job.key);

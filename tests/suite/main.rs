@@ -79,6 +79,7 @@ mod listeners {
 mod faults {
     mod bad_input;
     mod bad_ipfs;
+    mod beside_kubo;
     mod corruption;
     mod double_faults;
     mod external_disk;

@@ -41,6 +41,7 @@ mod put;
 mod repo;
 mod responses;
 mod transfers;
+mod unchecked;
 
 use super::query::{decode, Query};
 use super::Backend;
@@ -269,7 +270,10 @@ impl Proxy {
         let (files, query) =
             (self.cluster.files().view(principal(&request.extensions)), long_query::query(request));
         let path = decode(request.uri.path(), false).unwrap_or_default();
-        if ["refs/local", "repo/ls"].iter().any(|listing| path.contains(listing)) {
+        let is_kubo = !matches!(self.origin, ProxyBackend::Embedded(_));
+        if ["refs/local", "repo/ls"].iter().any(|listing| path.contains(listing))
+            || is_kubo && unchecked::reaches_any_cid(&path, &request.headers)
+        {
             files.check_unrestricted().await?;
         }
         let texts: Vec<String> =

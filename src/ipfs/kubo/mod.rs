@@ -391,6 +391,10 @@ impl Ipfs for Kubo {
     }
 
     async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        // Kubo drops the pin of a damaged copy when it fails to pin that again.
+        if self.is_pinned(cid, PinMode::Recursive).await? {
+            return Ok(true);
+        }
         match self
             .pin_with_options("&offline=true", cid, mode, false, &(Arc::new(|_| {}) as PinProgress))
             .await

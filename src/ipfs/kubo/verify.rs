@@ -19,6 +19,8 @@ use std::collections::HashSet;
 
 /// Damaged pins that are remembered, so that each is counted once.
 const MAX_REMEMBERED: usize = 10_000;
+/// Blocks that nobody has, and that a repair goes past. Each takes a whole `pin_timeout`.
+const MAX_SKIPPED: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Repairs {
@@ -66,20 +68,29 @@ impl Kubo {
     ) -> Result<()> {
         let mut walk = DagWalk::new();
         walk.begin(*root);
+        let mut lost = Vec::new();
         while let Some(cid) = walk.next_unvisited() {
-            let block = match self.stored(&cid).await? {
-                BlockState::Whole(block) => block,
-                BlockState::Missing => self.fetch_again(&cid).await?,
+            let fetched = match self.stored(&cid).await? {
+                BlockState::Whole(block) => Ok(block),
+                BlockState::Missing => self.fetch_again(&cid).await,
                 BlockState::Damaged => {
                     self.drop_damaged(&cid).await?;
-                    self.fetch_again(&cid).await?
+                    self.fetch_again(&cid).await
                 }
+            };
+            let block = match fetched {
+                Err(error) if error.kind() == Kind::Timeout && lost.len() < MAX_SKIPPED => {
+                    lost.push(error);
+                    continue;
+                }
+                fetched => fetched?,
             };
             if mode == PinMode::Recursive {
                 walk.arrived(&cid, &block)?;
             }
             progress(walk.reached());
         }
+        lost.pop().map_or(Ok(()), Err)?;
         self.repairs.damaged.lock().remove(root);
         Ok(())
     }

@@ -138,6 +138,9 @@ impl PinService {
         let turn = self.uploads.try_write_arc().ok_or_else(|| {
             Error::conflict("an upload to this peer's IPFS daemon is in progress: collect garbage afterwards")
         })?;
+        // Its owner may have removed a pin since the last comparison.
+        let (found, differences) = async_channel::bounded(PAGE);
+        futures::future::join(self.local.tracker().sync_all(found), differences.count()).await.0?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
         self.pin_what_is_here().await?;
         self.check_no_last_copies().await?;
@@ -223,7 +226,9 @@ impl PinService {
         let local = &self.local;
         // A daemon fetches plain pins from the public network, and one that it cannot finish must not block
         // all collections.
-        let is_plain_fetch = pin.is_allocated_to(&local.me) && !local.tree().has_files(&pin.cid)?;
+        let is_plain_fetch = pin.is_allocated_to(&local.me)
+            && !local.tree().has_files(&pin.cid)?
+            && !local.tracker().may_have_had(&pin.cid.to_bytes())?;
         if pin.kind == PinType::Meta
             || is_plain_fetch
             || local.tracker().held(&pin.cid.to_bytes())? == Some(true)

@@ -14,7 +14,7 @@ use support::logins::open_to_users;
 use support::node_cluster::{error_of, listed, Node, NodeCluster};
 
 /// A one-block text that shares no line with the text for any other name.
-fn text(name: &str) -> String {
+pub(super) fn text(name: &str) -> String {
     format!("<{name}>\n").repeat(200)
 }
 
@@ -23,7 +23,7 @@ fn damage(peer: &Peer, name: &str) {
 }
 
 /// Adds the folder `album` with these files, and waits for its copies. Returns its CID.
-fn add_album(cluster: &Cluster, names: &[&str]) -> String {
+pub(super) fn add_album(cluster: &Cluster, names: &[&str]) -> String {
     let texts: Vec<String> = names.iter().map(|name| text(name)).collect();
     let files: Vec<(&str, &str)> = names.iter().copied().zip(texts.iter().map(String::as_str)).collect();
     let cid = cluster.peers[0].does(&["add", "-Q", &cluster.local("album", &files)]);

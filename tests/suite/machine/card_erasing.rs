@@ -4,7 +4,7 @@ use crate::support::card::{is_idle, Card, UsbDisk};
 use crate::support::files::becomes;
 use serde_json::{json, Value};
 
-const ADD: &str = "cd /tmp; head -c 2000000 /dev/urandom >film; pinfold add film --wait";
+const ADD: &str = "cd /tmp; head -c 12000000 /dev/urandom >film; pinfold add film --wait";
 
 fn erase(card: &Card) {
     card.sh(r#"curl -sf --unix-socket /run/pinfold-card/socket -d '{"erase": true}' http://card/reset"#)
@@ -22,9 +22,9 @@ fn move_to(card: &Card, disk: &UsbDisk) -> Value {
 fn an_erase_is_called_off_until_another_board_has_the_files() {
     let Some(card) = Card::set_up() else { return };
     card.sh(ADD).unwrap();
-    card.sh("pinfold -c /tmp/small init --randomports
-        pinfold invite | grep -oE '[^ ]{80,}' | head -1 >/tmp/token
-        CLUSTER_EMBEDDED_STORAGEMAX=1MB pinfold -c /tmp/small join --closed </tmp/token >/tmp/small.log 2>&1 &")
+    card.sh("pinfold -c /tmp/small init --loopback --randomports
+        pinfold invite >/tmp/token
+        CLUSTER_EMBEDDED_STORAGEMAX=10MB pinfold -c /tmp/small join --closed </tmp/token >/tmp/small.log 2>&1 &")
         .unwrap();
     becomes(Ok::<_, String>(String::new()), || {
         card.sh("grep -q 'is ready' /tmp/small.log || cat /tmp/token /tmp/small.log /none")

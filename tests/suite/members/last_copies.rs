@@ -228,7 +228,7 @@ fn the_overview_says_which_copies_it_could_not_check() {
     cluster.peers[2].signal("STOP");
     let overview = cluster.peers[0].does(&["overview"]);
     assert!(
-        overview.contains("1 of them still missing copies; the copies on p2 could not be checked"),
+        overview.contains("some of them still missing copies; the copies on p2 could not be checked"),
         "{overview}"
     );
     assert!(overview.contains("1 pin with no reachable copy"), "{overview}");

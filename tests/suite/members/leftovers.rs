@@ -215,7 +215,7 @@ fn a_file_that_was_restored_meanwhile_is_a_leftover_and_keeps_its_board_a_member
     becomes(["thesis"], || leftovers(far));
     assert_eq!(std::fs::read(home.folder.join("raft.old.0/vault.json")).unwrap(), vault);
     far.wait_voters(2);
-    far.refuses(&["peers", "rm", "p0"], "pinfold leftovers");
+    far.refuses(&["peers", "rm", "p0"], "the only copies of leftovers");
 }
 
 #[test]

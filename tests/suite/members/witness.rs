@@ -456,10 +456,10 @@ fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
 #[ignore = "slow: long waits"]
 fn a_member_becomes_a_witness_only_when_another_board_has_its_content() {
     let mut cluster = Cluster::with(2, |n, config| {
-        config["ipfs_connector"]["embedded"]["storage_max"] = ["1GB", "1MB"][n].into()
+        config["ipfs_connector"]["embedded"]["storage_max"] = ["1GB", "10MB"][n].into()
     });
     let [holder, small] = &mut cluster.peers[..] else { panic!("two peers") };
-    let (id, film) = (holder.id(), support::recovery::noise(1, 2_000_000));
+    let (id, film) = (holder.id(), support::recovery::noise(1, 12_000_000));
     holder.put("film", &film);
     holder.stop();
     holder.edit(|config| config["consensus"]["raft"]["witness"] = true.into());

@@ -119,7 +119,8 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
     let mut cluster = Cluster::of(3);
     let shared = chunks(1, 12);
     // This upload stays open throughout, and starts with the same chunks as those that break off.
-    let running = Half::begin(&cluster.peers[0], &[shared.clone(), chunks(2, 12)].concat());
+    let running = Half::begin(&cluster.peers[0], &[shared.clone(), chunks(2, 20)].concat());
+    // An import holds back up to 16 chunks, to hash them together.
     let needed = wait_blocks(&cluster.peers, 15);
     let gone = |what: &str, peers: &[Peer], needed: &[BTreeSet<String>]| {
         for (peer, needed) in peers.iter().zip(needed) {
@@ -138,19 +139,19 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
         }
     };
     // The client disconnects.
-    let broken = Half::begin(&cluster.peers[1], &[shared.clone(), chunks(3, 20)].concat());
+    let broken = Half::begin(&cluster.peers[1], &[shared.clone(), chunks(3, 28)].concat());
     wait_blocks(&cluster.peers, 24);
     drop(broken);
     gone("the client went away", &cluster.peers, &needed);
     // The rest of the body is not a valid form.
-    let mut broken = Half::begin(&cluster.peers[1], &[shared.clone(), chunks(4, 20)].concat());
+    let mut broken = Half::begin(&cluster.peers[1], &[shared.clone(), chunks(4, 28)].concat());
     wait_blocks(&cluster.peers, 24);
     broken.rest.fill(b'x');
     let message = broken.end();
     assert!(message.contains("multipart") || message.contains("form"), "{message}");
     gone("the form was broken", &cluster.peers, &needed);
     // The board that takes the upload is killed.
-    let broken = Half::begin(&cluster.peers[2], &[shared, chunks(5, 20)].concat());
+    let broken = Half::begin(&cluster.peers[2], &[shared, chunks(5, 28)].concat());
     wait_blocks(&cluster.peers, 24);
     cluster.peers[2].kill();
     gone("the importer was killed", &cluster.peers[..2], &needed);
@@ -163,7 +164,7 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
     cluster.peers[0].wait_status(&cid, "pinned", 3);
     for peer in &cluster.peers {
         collect(peer, true);
-        assert_eq!(blocks(peer).len(), 25, "24 chunks and their root");
+        assert_eq!(blocks(peer).len(), 33, "32 chunks and their root");
     }
 }
 

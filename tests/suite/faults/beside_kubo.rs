@@ -1,0 +1,62 @@
+//! Damage, collections and private files on boards that use a Kubo.
+
+use super::scrub::{add_album, text};
+use crate::support::damage::overwrite;
+use crate::support::files::becomes;
+use crate::support::logins::open_to_users;
+use crate::support::node_cluster::{Node, NodeCluster};
+
+fn impatient(count: usize) -> Option<NodeCluster> {
+    NodeCluster::of(count, Node::Kubo, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "3s".into()
+    })
+}
+
+#[test]
+#[ignore = "slow: waits for the lost block"]
+fn a_block_that_nobody_has_costs_neither_other_repairs_nor_the_pin() {
+    let Some(fold) = impatient(2) else { return };
+    let (album, board, kubo) = (add_album(&fold.cluster, &["a", "lost", "z"]), fold.peer(0), &fold.kubos[0]);
+    for (holder, name) in [(0, "a"), (0, "lost"), (0, "z"), (1, "lost")] {
+        overwrite(fold.kubos[holder].folder(), text(name).as_bytes());
+    }
+    board.does(&["scrub"]);
+    let has =
+        |name| kubo.output(&["--offline", "cat", &format!("{album}/{name}")]).stdout == text(name).as_bytes();
+    becomes([true; 2], || ["a", "z"].map(has));
+    board.ctl(&["ipfs", "gc", "--local"]);
+    assert!(kubo.ok(&["pin", "ls", "--type=recursive"]).contains(&album));
+    let extra = kubo.ok(&[
+        "add",
+        "-Q",
+        "--pin=false",
+        &format!("{}/new", fold.cluster.local("more", &[("new", "new")])),
+    ]);
+    let next = kubo.ok(&["object", "patch", "add-link", &album, "new", &extra]);
+    board.json("POST", &format!("/pins/{next}?pin-update={album}"));
+    board.wait_status(&next, "pin_error", 2);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_collection_keeps_a_file_whose_pin_was_removed_in_kubo() {
+    let Some(fold) = impatient(1) else { return };
+    let album = add_album(&fold.cluster, &["a"]);
+    fold.kubos[0].ok(&["pin", "rm", &album]);
+    fold.peer(0).does(&["ipfs", "gc"]);
+    assert_eq!(fold.kubos[0].ok(&["--offline", "cat", &format!("{album}/a")]), text("a").trim());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn another_admin_gets_no_private_file_by_a_piped_argument_or_a_list() {
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| open_to_users(config)) else { return };
+    let board = fold.peer(0);
+    let [_, bob] = ["ann", "bob"].map(|name| board.add_user(name, &[]));
+    let form = bob.clone().with("Content-Type", "multipart/form-data; boundary=x");
+    let calls = [(&bob, "version"), (&bob, "pin/verify"), (&form, "cat")];
+    assert_eq!(
+        calls.map(|(login, call)| login.status(board.proxy(), &format!("POST /api/v0/{call}"))),
+        [200, 403, 403]
+    );
+}
