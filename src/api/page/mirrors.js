@@ -65,7 +65,7 @@ function sourceRow({ path, name, offered, paused, version, disks }) {
   const actions = [offered ? ["Carry it on a disk …", () => assignDisk(path)] : ["Offer it again", () => ask(sourceRoute(path), "PUT")]];
   if (!offered) notes[0] = report("its offer has ended, because it was removed or restricted");
   if (offered && paused) {
-    notes.push(report("it makes no version, because it was restored or recovered and may be older than its mirrors"));
+    notes.push(report("it makes no version, because it was restored, recovered or given other content, and may be older than its mirrors"));
     actions.unshift(afterAsking("Resume", path, "The mirrors will become like the folder as it is here. Their newer files go to their Removed.", () => change({ resume: true })));
   }
   for (const disk of disks) actions.push([`Take it off the disk ${disk}`, () => change({ unassign: disk })]);

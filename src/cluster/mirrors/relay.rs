@@ -5,10 +5,11 @@ use super::MirrorService;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime::boxed;
-use pinfold_state::tree::mirrors::{MirrorLookup as _, MirrorStage};
-use pinfold_state::tree::{EntryId, Lookup as _, NodePath, Tree, ROOT};
+use pinfold_state::tree::mirrors::{MirrorLookup as _, MirrorStage, Source};
+use pinfold_state::tree::{EntryId, Lookup as _, Node, NodePath, Tree, ROOT};
 
-/// The entries below an offered folder that are in the mirror's index, but not in the tree.
+/// The entries below an offered folder that are in the mirror's index, but that the tree lacks or has an
+/// earlier version of.
 pub(super) struct MissingEntries {
     tree: Tree,
     index: IndexReader,
@@ -17,6 +18,24 @@ pub(super) struct MissingEntries {
     folders: Vec<(EntryId, Vec<u8>)>,
     /// The next entry, with the keys of its path.
     next: Option<(Vec<Vec<u8>>, IndexEntry)>,
+}
+
+impl MirrorService {
+    /// A mirror's offers were made for the content of its present source, so a new name needs an admin's consent.
+    #[boxed]
+    pub(super) async fn pause_offers_in(&self, mirror: EntryId) -> Result<()> {
+        let tree = self.local.tree();
+        let pause = |source: &mut Source| {
+            source.cluster = None;
+            Ok(Vec::new())
+        };
+        for (folder, source) in tree.mirroring()?.offers {
+            if tree.path_to(folder)?.is_some_and(|path| path.top().is_some_and(|top| top.id == mirror)) {
+                self.change_source_record(source, &pause).await?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl MissingEntries {
@@ -29,12 +48,16 @@ impl MissingEntries {
     ) -> Result<Option<MissingEntries>> {
         let top = folder.top().map_or(ROOT, |top| top.id);
         let Some(mirror) = tree.mirror(top)? else { return Ok(None) };
-        if mirror.plan().is_some() {
+        // The index is then that of the next version, and does not say what this one lacks.
+        let may_lack = mirror.skipped.count > 0 || mirror.shown.is_none();
+        if mirror.plan().is_some()
+            || mirror.index.is_some() && mirror.stage != MirrorStage::Current && may_lack
+        {
             return Err(Error::unavailable(
-                "the folder is a mirror that is being updated: try again in a moment",
+                "the folder is a mirror that is being updated: try again when that has finished",
             ));
         }
-        if tree.is_empty(top)? && (mirror.stage != MirrorStage::Current || mirror.index.is_none()) {
+        if mirror.index.is_none() {
             return Err(Error::conflict("the folder is a mirror that has no version yet: update it first"));
         }
         if mirror.skipped.count == 0 {
@@ -55,7 +78,7 @@ impl MissingEntries {
         }))
     }
 
-    /// The next missing entry that comes before a path in the new index, or at its end.
+    /// The next missing entry that comes before a path in the new index or takes its place, or comes at its end.
     #[boxed]
     pub async fn next_before(&mut self, path: Option<&str>) -> Result<Option<IndexEntry>> {
         while self.next.is_none() {
@@ -63,7 +86,7 @@ impl MissingEntries {
             self.look_up(entry)?;
         }
         let is_before = |keys: &[Vec<u8>], path| {
-            TreePath::parse(path).is_ok_and(|path| keys.iter().lt(path.0.iter().map(|name| &name.key)))
+            TreePath::parse(path).is_ok_and(|path| keys.iter().le(path.0.iter().map(|name| &name.key)))
         };
         Ok(self
             .next
@@ -77,7 +100,8 @@ impl MissingEntries {
         }
         self.folders.truncate(entry.depth);
         let Ok(Name { key, .. }) = Name::new(&entry.name) else { return Ok(()) };
-        if let Some(node) = self.tree.child(self.folders[entry.depth - 1].0, &key)? {
+        let is_current = |node: &Node| node.is_folder() || node.cid() == entry.file().map(|file| file.cid.0);
+        if let Some(node) = self.tree.child(self.folders[entry.depth - 1].0, &key)?.filter(is_current) {
             self.folders.extend(node.is_folder().then_some((node.id, key)));
         } else if let Some(at) = self.folders.iter().position(|(id, _)| *id == self.offered) {
             let keys = Vec::from_iter(self.folders[at + 1..].iter().map(|(_, key)| key.clone()).chain([key]));

@@ -150,6 +150,9 @@ impl MirrorService {
         // Any mark in it was given for other content, or came with the network.
         let ends_mark = settings.network != MirrorNetwork::Public
             && (old.network == MirrorNetwork::Public || old.name != settings.name);
+        if old.name != settings.name {
+            self.pause_offers_in(folder.node.id).await?;
+        }
         if ends_mark {
             self.files.view(by.clone()).mark(&folder, false).await?;
         }

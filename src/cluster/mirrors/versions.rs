@@ -31,7 +31,8 @@ pub(super) struct CurrentVersion {
 }
 
 fn paused() -> Error {
-    Error::conflict("the source was restored or recovered, and may be older than its mirrors: check its files, and then run \
+    Error::conflict("the source was restored, recovered or given other content, and may be older than its mirrors: check \
+ its files, and then run \
 `pinfold mirror offer --resume` for it")
 }
 
@@ -144,14 +145,20 @@ async fn write_index(
     writer.push(&IndexEntry::of(0, *path.node.entry), sink).await?;
     let mut below = runtime::unblocked(snapshot.walk(folder));
     loop {
-        let next = below.try_next().await?;
+        let (next, node) = below.try_next().await?.unzip();
+        let mut own =
+            next.as_ref().zip(node).map(|(path, node)| IndexEntry::of(path.split('/').count(), *node.entry));
         if let Some(missing) = &mut missing {
-            while let Some(entry) = missing.next_before(next.as_ref().map(|(path, _)| &**path)).await? {
+            while let Some(entry) = missing.next_before(next.as_deref()).await? {
+                own.take_if(|own| (own.depth, &own.name) == (entry.depth, &entry.name));
                 writer.push(&entry, sink).await?;
             }
         }
-        let Some((path, node)) = next else { break };
-        writer.push(&IndexEntry::of(path.split('/').count(), *node.entry), sink).await?;
+        match own {
+            Some(entry) => writer.push(&entry, sink).await?,
+            None if next.is_none() => break,
+            None => {}
+        }
     }
     writer.finish(sink).await
 }

@@ -50,11 +50,15 @@ impl TreeEditor<'_> {
         if claims.shares.files.as_mut().and_then(|files| files.public.take()) != Some(true) {
             return Ok(());
         }
+        // A source changes nothing outside its mirror.
+        let is_mirrored =
+            self.txn.path_to(top)?.is_some_and(|path| !path.node.is_folder() && self.mirroring.covers(&path));
         for id in self.txn.users(cid, None, Command::MAX_BATCH)? {
             let path = self.indexed(id)?;
-            let is_common =
-                path.area() == ROOT && Viewer::Other.sees(path.access()) && !self.mirroring.covers(&path);
-            if is_common && path.node.cid() == Some(*cid) && path.nodes().all(|node| node.id != top) {
+            let keeps_mark = path.area() == ROOT
+                && (is_mirrored || Viewer::Other.sees(path.access()))
+                && !self.mirroring.covers(&path);
+            if keeps_mark && path.node.cid() == Some(*cid) && path.nodes().all(|node| node.id != top) {
                 return Ok(());
             }
         }

@@ -50,7 +50,13 @@ fn a_collection_keeps_a_file_whose_pin_was_removed_in_kubo() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn another_admin_gets_no_private_file_by_a_piped_argument_or_a_list() {
-    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| open_to_users(config)) else { return };
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| {
+        open_to_users(config);
+        config["api"]["ipfsproxy"]["node_multiaddress"] =
+            config["ipfs_connector"]["ipfshttp"]["node_multiaddress"].clone();
+    }) else {
+        return;
+    };
     let board = fold.peer(0);
     let [_, bob] = ["ann", "bob"].map(|name| board.add_user(name, &[]));
     let form = bob.clone().with("Content-Type", "multipart/form-data; boundary=x");

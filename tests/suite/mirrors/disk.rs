@@ -308,4 +308,43 @@ fn a_relay_does_not_pass_off_what_it_lacks_as_deleted() {
     assert_eq!(boat.read("Charts/sub/lost"), "the only copy");
     assert_eq!(boat.names("Charts").len(), 28);
     assert_eq!(boat.mirror()["skipped"]["first"][0][0], "Charts/sub/lost");
+    harbour.does(&["mkdir", "Other"]);
+    relay.does(&["mirror", "set", "Charts", "--name", &harbour.does(&["mirror", "offer", "Other"])]);
+    assert!(relay.sync(&to_boat).contains("--resume"));
+    relay.does(&["mirror", "offer", "--resume", "Charts"]);
+    assert!(relay.sync(&to_boat).contains("no version yet"));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_relay_does_not_pass_off_an_earlier_version_as_current() {
+    let (sites, third) = (Sites::new(&[("a", "first"), ("z", "last")]), Cluster::of(1));
+    let ((harbour, boat), relay) = (sites.boards(), &third.peers[0]);
+    let [to_relay, to_boat] = ["in", "out"].map(|name| third.local(name, &[("mine", "")]));
+    relay.does(&["mirror", "add", "Charts", "--limit=1MB", "--name", &sites.name]);
+    harbour.sync_with(&["--assign=Charts", &to_relay]);
+    assert_eq!(relay.sync(&to_relay), "updated");
+    harbour.put("Charts/a", "the newer one");
+    sites.trip();
+    overwrite(&harbour.folder.join("ipfs"), b"the newer one");
+    assert_eq!([harbour.sync(&to_relay), relay.sync(&to_relay)], ["written", "updated"]);
+    boat.does(&["mirror", "set", "Charts", "--name", &relay.does(&["mirror", "offer", "Charts"])]);
+    relay.sync_with(&["--assign=Charts", &to_boat]);
+    assert_eq!([boat.sync(&to_boat), boat.read("Charts/a")], ["updated", "the newer one"]);
+    assert_eq!(boat.mirror()["skipped"]["count"], 1);
+}
+
+#[test]
+fn a_source_that_drops_a_file_ends_no_mark_outside_its_mirror() {
+    let sites = Sites::new(&[("a", "same"), ("z", "last")]);
+    let (harbour, boat) = sites.boards();
+    boat.add_user("ann", &[]);
+    let cid = boat.put("ann/own", "same");
+    sites.trip();
+    harbour.put("Charts/b", "same");
+    boat.does(&["public", &cid]);
+    sites.trip();
+    harbour.does(&["rm", "Charts/b"]);
+    sites.trip();
+    assert_eq!(boat.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], "true");
 }

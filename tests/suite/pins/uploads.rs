@@ -2,6 +2,7 @@
 //! which of their blocks other uploads keep.
 
 use crate::support;
+use pinfold_ipfs::unixfs::hash;
 
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -119,7 +120,10 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
     let mut cluster = Cluster::of(3);
     let shared = chunks(1, 12);
     // This upload stays open throughout, and starts with the same chunks as those that break off.
-    let running = Half::begin(&cluster.peers[0], &[shared.clone(), chunks(2, 20)].concat());
+    let content = [shared.clone(), chunks(2, 20)].concat();
+    let own =
+        BTreeSet::from_iter(content.chunks(CHUNK).map(|chunk| hash::cid_of(1, hash::RAW, chunk).to_string()));
+    let running = Half::begin(&cluster.peers[0], &content);
     // An import holds back up to 16 chunks, to hash them together.
     let needed = wait_blocks(&cluster.peers, 15);
     let gone = |what: &str, peers: &[Peer], needed: &[BTreeSet<String>]| {
@@ -129,7 +133,7 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
                 collect(peer, true);
                 let now = blocks(peer);
                 assert!(now.is_superset(needed), "{what}: a running upload has lost blocks");
-                let left = now.difference(needed).count();
+                let left = now.difference(&own).count();
                 if left == 0 {
                     Ok(())
                 } else {
