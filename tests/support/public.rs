@@ -90,6 +90,8 @@ struct BitswapLog {
 /// An outside node that has no blocks and records the Bitswap messages that it receives.
 pub struct Stranger {
     pub host: Host,
+    /// The board that it was made for. Its DHT connects it to others too.
+    board: Option<libp2p::PeerId>,
     heard: Arc<Mutex<BitswapLog>>,
     _listening: smol::Task<()>,
 }
@@ -142,13 +144,13 @@ impl Stranger {
                 spawn(listen(peer, stream, notes.clone(), liar.clone())).detach();
             }
         });
-        Stranger { host, heard, _listening: listening }
+        Stranger { host, board: None, heard, _listening: listening }
     }
 
     pub fn at(address: &str) -> Stranger {
         let stranger = Stranger::new(false);
         assert!(stranger.connects(address), "{address}");
-        stranger
+        Stranger { board: address.rsplit('/').next().and_then(|id| id.parse().ok()), ..stranger }
     }
 
     pub fn connects(&self, address: &str) -> bool {
@@ -162,7 +164,8 @@ impl Stranger {
             &[WantlistEntry { cid, priority: 1, kind: WantKind::Block, cancel: false, send_dont_have: true }],
             false,
         );
-        block_on(send(&self.host, self.host.connected()[0], message.finish())).expect("sent");
+        block_on(send(&self.host, self.board.unwrap_or_else(|| self.host.connected()[0]), message.finish()))
+            .expect("sent");
         wait_for("an answer", PATIENCE, || self.heard.lock().answers.remove(&cid).ok_or_else(String::new))
     }
 

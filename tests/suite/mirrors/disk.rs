@@ -311,7 +311,7 @@ fn a_relay_does_not_pass_off_what_it_lacks_as_deleted() {
     harbour.does(&["mkdir", "Other"]);
     relay.does(&["mirror", "set", "Charts", "--name", &harbour.does(&["mirror", "offer", "Other"])]);
     assert!(relay.sync(&to_boat).contains("--resume"));
-    relay.does(&["mirror", "offer", "--resume", "Charts"]);
+    relay.does(&["mirror", "offer", "--resume", "--yes", "Charts"]);
     assert!(relay.sync(&to_boat).contains("no version yet"));
 }
 
