@@ -40,6 +40,8 @@ pub struct SurvivorReport {
     pub pins: u64,
     /// When the log was last written, if known.
     pub written: Option<SystemTime>,
+    /// The members of `survivor` may lag behind this setting.
+    is_set_to_witness: bool,
 }
 
 impl SurvivorReport {
@@ -49,7 +51,8 @@ impl SurvivorReport {
     }
 
     pub fn is_witness(&self) -> bool {
-        self.survivor.members.iter().any(|member| member.peer_id == self.peer && member.witness)
+        self.is_set_to_witness
+            || self.survivor.members.iter().any(|member| member.peer_id == self.peer && member.witness)
     }
 
     pub fn others(&self) -> impl Iterator<Item = &Member> {
@@ -125,6 +128,7 @@ fn inspect_locked(held: &LockedFolder) -> Result<SurvivorReport> {
         pins: state.count(Table::Pins),
         survivor,
         written,
+        is_set_to_witness: held.config.consensus.witness,
     })
 }
 
