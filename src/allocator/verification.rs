@@ -69,6 +69,10 @@ impl Verifications {
         self.leaving = leaving;
     }
 
+    pub fn is_leaving(&self, peer: &PeerId) -> bool {
+        self.leaving.contains(peer)
+    }
+
     /// The holders that were last chosen to stay. Choosing them again saves what they have read so far.
     pub fn keeping(&self, cid: &Cid) -> &[PeerId] {
         self.open.get(cid).map_or(&[], |open| &open.keeping)

@@ -355,7 +355,10 @@ impl Client {
 /// Whether a request may be sent again although it may have taken effect. That holds for reads, and for the
 /// idempotent calls on pins, peers and garbage, which ipfs-cluster's client repeats too.
 fn is_repeatable(method: &Method, path: &str) -> bool {
-    method.is_safe() || ["/pins/", "/peers/", "/ipfs/gc"].iter().any(|prefix| path.starts_with(prefix))
+    // A second unpin would end the added files that the first has spared.
+    let is_unpin = method == Method::DELETE && path.starts_with("/pins/");
+    method.is_safe()
+        || !is_unpin && ["/pins/", "/peers/", "/ipfs/gc"].iter().any(|prefix| path.starts_with(prefix))
 }
 
 /// The folder of this user's peer. For root that is also the folder of the packaged service; others cannot
@@ -553,7 +556,7 @@ mod tests {
         for (method, path, times) in [
             (Method::GET, "/id", 2),
             (Method::POST, "/pins/ipfs/bafkqaaa", 2),
-            (Method::DELETE, "/pins/ipfs/bafkqaaa", 2),
+            (Method::DELETE, "/pins/ipfs/bafkqaaa", 1),
             (Method::POST, "/links", 1),
             (Method::DELETE, "/files/notes", 1),
         ] {

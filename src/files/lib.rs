@@ -96,6 +96,7 @@ pub struct Files {
     principal: Arc<Principal>,
     /// Read when it is first needed.
     moves: Arc<OnceLock<Result<MoveHistory>>>,
+    default_retention: OnceLock<(std::time::Duration, u32)>,
     /// A common timestamp for all changes, so that they count as one.
     fixed_time: Option<i64>,
     /// Whether one of the leader's jobs is acting, and not a request.
@@ -171,6 +172,7 @@ impl FileService {
             tree: self.local.tree(),
             principal: Arc::new(principal),
             moves: Arc::default(),
+            default_retention: OnceLock::new(),
             fixed_time: None,
             is_background: false,
             hides_unpublished: false,

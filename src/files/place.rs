@@ -8,8 +8,8 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{is_clutter, Name, TreePath};
 use pinfold_base::types::{FolderAccess, RenamedPath, Shortfall};
 use pinfold_state::tree::{
-    opens_wider, AddedClaim, Claim, Entry, EntryId, EntrySetting, ExpectedEntry, Lookup, Node, NodePath, Op,
-    OpBatch, ReplicationFactors, Viewer, ROOT,
+    opens_wider, returning_access, AddedClaim, Claim, Entry, EntryId, EntrySetting, ExpectedEntry, Lookup,
+    Node, NodePath, Op, OpBatch, ReplicationFactors, Viewer, ROOT,
 };
 use std::collections::HashMap;
 
@@ -256,6 +256,11 @@ impl Files {
                 ));
             }
             self.check_removable(&old)?;
+            if old.node.access().is_some() && !entry.is_folder() {
+                return Err(Error::forbidden(format!(
+                    "{path:?} is a restricted folder, and everyone would see a file in its place: choose another name"
+                )));
+            }
             ops.push(self.removal(&old.node, true));
             is_private |= old.access().is_some() && entry.is_folder();
             settings = inherit(&mut entry, &old.node, incoming);
@@ -271,6 +276,12 @@ impl Files {
                 && self.returns_as_copy(&from, target.folder)?
             {
                 entry.line = new_id()?;
+            }
+            if target.folder == ROOT && !existed {
+                let access = returning_access(&self.tree, &from.node)?;
+                settings.extend(
+                    (access.as_ref() != from.node.own_access()).then_some(EntrySetting::Access(access)),
+                );
             }
             let to = conditions(&from.node, &folder, &settings);
             leaves = self.judge_move(&from, &to)?.then(|| Box::new(from.clone()));
@@ -423,6 +434,7 @@ pub(super) fn inherit(entry: &mut Entry, old: &Node, incoming: &IncomingEntry) -
     if let Some(folder) = old.as_folder().filter(|_| entry.is_folder()) {
         settings.extend(old.terms.keep.map(|keep| EntrySetting::Keep(Some(keep))));
         settings.extend(folder.access.clone().map(|access| EntrySetting::Access(Some(access))));
+        settings.extend(old.terms.dormant.clone().filter(|_| incoming.is_upload).map(EntrySetting::Dormant));
         settings.extend(folder.quota.map(|quota| EntrySetting::Quota(Some(quota))));
     }
     settings

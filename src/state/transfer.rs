@@ -18,11 +18,16 @@ use crate::store::StateStore;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::pins::MAX_ENTRY;
+use pinfold_base::space::VolumeSpace;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub const KEEP_BACKUPS: usize = 5;
+/// Older lists may take one part in so many of the free space, which the databases need more.
+const FREE_SPACE_PART: u64 = 4;
+/// Takes the lists if somebody makes backups into their folder, so that they do not rotate those away.
+const BESIDE_BACKUPS: &str = "lists";
 /// The import's size limit must allow a maximal pin, including JSON escapes.
 const _: () = assert!(6 * MAX_METADATA_BYTES + 64 * MAX_ALLOCATIONS + (512 << 10) <= MAX_ENTRY);
 
@@ -40,12 +45,15 @@ pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
 /// # Errors
 /// When the state cannot be read or the folder cannot be written; older backups then stay as they are.
 pub fn backup(pins: &PinReader, dir: &Path) -> Result<PathBuf> {
-    BackupRotation::of(dir)?.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
+    let mut lists = BackupRotation::of(dir)?;
+    VolumeSpace::at(dir).map_or(Ok(()), |space| lists.shrink_to(space.free / FREE_SPACE_PART))?;
+    lists.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
 }
 
 /// Like [`backup`], but skips the export if the state is unchanged since the newest backup, which the file
 /// `marker` describes.
 pub fn backup_if_changed(state: Arc<dyn StateStore>, dir: &Path, marker: &Path) -> Result<()> {
+    let dir = &if BackupRotation::of(dir)?.has_manifests { dir.join(BESIDE_BACKUPS) } else { dir.to_owned() };
     let digest = StateMachine::open(state.clone())?.digest();
     let describe = |file: PathBuf| {
         let length = file.metadata().ok()?.len();
@@ -200,5 +208,25 @@ mod tests {
         assert_eq!([&[][..], &[], &pin, &pin].map(backups_after), [1, 1, 2, 2]);
         std::fs::write(dir.join(BackupRotation::name_of(2)), "").expect("cut");
         assert_eq!(backups_after(&pin), 3);
+    }
+
+    #[test]
+    fn the_lists_of_stops_spare_backups_and_free_space() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (dir, marker) = (folder.path().join("backups"), folder.path().join("marker"));
+        let lists_after_stop = || {
+            backup_if_changed(state_of(Vec::new()).tree().0, &dir, &marker).expect("exported");
+            std::fs::remove_file(&marker).expect("a marker");
+            Vec::from_iter(BackupRotation::of(&dir).expect("a folder").all())
+        };
+        assert_eq!([(); 3].map(|()| lists_after_stop().len()), [1, 2, 3]);
+        let free = VolumeSpace::at(&dir).expect("a disk").free;
+        let second = std::fs::File::create(dir.join(BackupRotation::name_of(2))).expect("a list");
+        second.set_len(free / 2).expect("a sparse file");
+        let lists = lists_after_stop();
+        assert_eq!(lists, [3, 4].map(|number| dir.join(BackupRotation::name_of(number))));
+        std::fs::write(dir.join("pinset-000004.json"), "{}").expect("a manifest");
+        assert_eq!(lists_after_stop(), lists);
+        assert!(dir.join(BESIDE_BACKUPS).join(BackupRotation::name_of(1)).exists());
     }
 }

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 24;
+pub const SPOKEN: u16 = 25;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -102,9 +102,13 @@ pub const ENDING_MARKS: u16 = 23;
 /// records which pins hold deleted files, and a replaced claim records whether it is a program's.
 pub const RESTORED_DELETIONS: u16 = 24;
 
+/// From this version on, every successor of a private file is marked private, a raised retention time is recorded,
+/// a charge shrinks with its removed folder, and a restriction reaches what came from a deleted subfolder.
+pub const PRIVATE_SUCCESSORS: u16 = 25;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 24] = [
+const RELEASES: [((u64, u64), u16); 25] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -129,6 +133,7 @@ const RELEASES: [((u64, u64), u16); 24] = [
     ((0, 27), MIRRORS),
     ((0, 28), ENDING_MARKS),
     ((0, 29), RESTORED_DELETIONS),
+    ((0, 30), PRIVATE_SUCCESSORS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -277,8 +282,9 @@ mod tests {
             ("0.27.0", 22),
             ("0.28.0", 23),
             ("0.29.0", 24),
-            ("0.99.0+git", 24),
-            ("7.0.0", 24),
+            ("0.30.0", 25),
+            ("0.99.0+git", 25),
+            ("7.0.0", 25),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

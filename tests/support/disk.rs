@@ -30,6 +30,28 @@ impl SmallDisk {
         Some(SmallDisk { at: at.to_owned() })
     }
 
+    /// A USB stick as it is sold, with `vfat` or `exfat`. FUSE stands in for a kernel without that driver.
+    pub fn stick(at: &Path, format: &str, mebibytes: u64) -> Option<SmallDisk> {
+        let image = at.with_extension(format);
+        std::fs::create_dir_all(at).expect("a mount point");
+        File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("an image");
+        let script = match format {
+            "vfat" => r#"mkfs.vfat -F 32 "$1" && { mount -o loop "$1" "$2" || fusefat -o rw+ "$1" "$2"; }"#,
+            _ => {
+                r#"mkfs.exfat "$1" && { mount -o loop "$1" "$2" || mount -t exfat-fuse -o loop "$1" "$2"; }"#
+            }
+        };
+        let output = Command::new("sh").args(["-c", script, "sh"]).arg(&image).arg(at).output().expect("sh");
+        // fusefat exits with 0 even if it fails, and a test would then fill the machine's own disk.
+        let device = |path: &Path| std::os::unix::fs::MetadataExt::dev(&path.metadata().expect("a path"));
+        if device(at) == device(&image) {
+            eprintln!("{}", String::from_utf8_lossy(&output.stderr));
+            super::skip("sticks need root that may mount, dosfstools, exfatprogs and their drivers");
+            return None;
+        }
+        Some(SmallDisk { at: at.to_owned() })
+    }
+
     /// Makes an existing folder read-only.
     pub fn read_only(at: &Path) -> Option<SmallDisk> {
         let path = at.to_str().expect("UTF-8");
@@ -54,7 +76,7 @@ impl SmallDisk {
         let mut file = File::options().create(true).append(true).open(self.ballast()).expect("ballast");
         let chunk = vec![1; 64 << 10];
         while self.free() > free {
-            let n = usize::try_from(self.free() - free).expect("small").min(chunk.len());
+            let n = usize::try_from(self.free().saturating_sub(free)).expect("small").min(chunk.len());
             // Another process may take the last bytes, which fills the disk just as well.
             if file.write_all(&chunk[..n]).is_err() {
                 return;

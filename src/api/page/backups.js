@@ -79,7 +79,8 @@ function scheduleLines(status) {
  */
 function jobLines(job) {
   const { id: key, peername, kind, running } = job;
-  if (!running) return kind === "restore" ? [{ key, text: `The restore on ${peername} has ended.`, actions: [["Show the result", () => showResult(job)]] }] : [];
+  const outcome = job.error ? `Not everything was restored on ${peername}.` : `The restore on ${peername} has ended.`;
+  if (!running) return kind === "restore" ? [{ key, text: outcome, actions: [["Show the result", () => showResult(job)]] }] : [];
   const amount = running.in_bytes ? `: ${bytes(running.done)}${running.total ? ` of ${bytes(running.total)}` : ""}` : "";
   return [{ key, text: `${peername} ${DOING[kind]} …`, detail: running.phase + amount, job, actions: [["Stop", () => ask(jobAddress(job), "DELETE")]] }];
 }

@@ -76,7 +76,7 @@ export function showProblems({ leader, attention, content }, actions) {
     groups.set(key, [...groups.get(key) ?? [], problem]);
   }
   const items = [...groups.values()].map((group) => {
-    const problem = { ...group[0], title: group.map(({ title }) => title).join(". ") };
+    const problem = { ...group[0], title: [...new Set(group.map(({ title }) => title))].join(". ") };
     const effects = attention.filter(({ cause }) => cause && group.includes(attention.find((other) => identity(other) === identity(cause))));
     const severity = SEVERITIES.find((level) => [problem, ...effects].some((one) => (one.severity ?? "warning") === level));
     return { ...problem, severity, effects, unfetched: content.never_fetched, mayAct };

@@ -49,7 +49,7 @@ function line(name, ...outcome) {
 /** @param {Summary} summary */
 function listing({ entries, pins, changes, accounts, missing, notes }) {
   const lines = [
-    ...missing.map((what) => line(what, "does not come back")),
+    ...missing.map((what) => line("Missing", named(what))),
     ...accounts.map((what) => line(what, OUTCOMES.restored)),
     ...changes.map(({ kind, path, detail }) => line(path, OUTCOMES[kind] ?? "", named(detail))),
   ];

@@ -172,7 +172,9 @@ impl Rest {
         }
         if switch(call, "copies")? {
             let summary = files.replica_summary(&node_path.node).await?;
-            stat.stored = Some((summary.copies, summary.wanted));
+            let left_out = if switch(call, "in-reach")? { summary.silent } else { 0 };
+            stat.stored =
+                Some((summary.copies, summary.wanted.saturating_sub(left_out).max(summary.wanted.min(1))));
         }
         if format == Some("stat") {
             return answer(&stat);

@@ -60,10 +60,13 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
     }
     if unavailable > 0 {
         let disk = if damaged > 0 { "; also check the backup disk, which had damaged archives" } else { "" };
+        let files = match affected_files.len() {
+            0 => String::new(),
+            count => format!(" with {}", counted(count, "file")),
+        };
         return Err(Error::unavailable(format!(
-            "it has all but {} with {}, which no board could provide: start any board that is off, upgrade any before 0.23, or delete for good what is listed as lost{disk}",
+            "it has all but {}{files}, which no board could provide: start any board that is off, finish any upgrade, or delete for good what is listed as lost{disk}",
             counted(unavailable, "pin"),
-            counted(affected_files.len(), "file")
         )));
     }
     if output.status.code() == Some(1) {
@@ -111,7 +114,7 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
         (
             report.affected_files.len() as u64,
             "file",
-            "that this backup has only in part or not at all: try another backup",
+            "that this backup has only in part or not at all, and that the list of lost files names: try another backup",
         ),
         (report.without_content, "pin", "with missing or damaged content"),
         (report.pins.refused, "pin", "that the cluster refused: check that it has enough boards and space"),

@@ -188,13 +188,19 @@ impl BackupJobService {
     }
 
     fn outline(&self, slot: &JobSlot) -> BackupJob {
+        let is_partial = match &slot.outcome {
+            Some(Ok(summary)) => summary.as_ref().is_some_and(|summary| !summary.missing.is_empty()),
+            outcome => outcome.is_some(),
+        };
+        let is_restore = matches!(slot.order.kind(), JobKind::Restore);
         BackupJob {
             id: slot.id.clone(),
             peer: self.local.me.to_string(),
             peername: self.local.name.clone(),
             kind: slot.order.kind(),
             running: slot.outcome.is_none().then(|| slot.progress.lock().clone()),
-            error: None,
+            // The details may name private files.
+            error: (is_restore && is_partial).then(|| "not everything was restored".to_owned()),
             summary: None,
         }
     }
@@ -219,7 +225,7 @@ impl BackupJobService {
         }
         let job = self.outline(&slot);
         Ok(match slot.outcome {
-            Some(Ok(summary)) => BackupJob { summary, ..job },
+            Some(Ok(summary)) => BackupJob { summary, error: None, ..job },
             Some(Err(error)) => BackupJob { error: Some(error.to_string()), ..job },
             None => job,
         })

@@ -41,6 +41,7 @@ impl HealthService {
             public: self.network.public_board(&self.local.me),
             page: self.naming.own_page(),
             taken_name: self.naming.own_conflict(),
+            retention: Some((settings.versions_kept_for.as_secs(), settings.versions_kept)),
             ..Ping::default()
         };
         let limit = IPFS_ID_TIMEOUT.min(settings.ping_interval / 2);

@@ -147,10 +147,16 @@ impl HealthService {
         runtime::unblock(count).await.map(|sum| *backlog = (sum.files > 0 || sum.unconfirmed).then_some(sum))
     }
 
+    fn has_drained_zone(&self) -> bool {
+        let (domain, boards) = (self.metrics.domains(), self.local.holder_ids());
+        let open = boards.iter().filter(|board| !self.placement.is_drained(board));
+        domain::zones(open.map(&domain)) < domain::zones(boards.iter().map(&domain))
+    }
+
     /// Estimates the transfer time from the growth rate of the least-filled zone that is growing. The fuller
     /// zone grows through uploads instead.
     pub(super) async fn seconds_for(&self, bytes: u64) -> Option<u64> {
-        if bytes == 0 || !self.metrics.cut_off().is_empty() {
+        if bytes == 0 || self.has_drained_zone() || !self.metrics.cut_off().is_empty() {
             return None;
         }
         let recent = self.store_sample.lock().clone().filter(|sample| sample.at.elapsed() < SAMPLE_WINDOW.1);

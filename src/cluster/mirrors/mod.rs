@@ -60,7 +60,7 @@ pub use offers::SourceChange;
 pub use saved::SavedMirroring;
 pub use settings::MirrorChange;
 pub use signing::LOSS_NOTE;
-pub(crate) use status::problems;
+pub(crate) use status::{problems, stale_mirrors};
 pub use status::{MirrorList, MirrorStatus, SourceStatus};
 pub use update::{UpdateOutcome, UpdateReport};
 

@@ -34,7 +34,9 @@ pub struct SourceChange {
 }
 
 pub(super) fn not_offered() -> Error {
-    Error::not_found("that folder is not offered: an admin of its cluster has to offer it")
+    Error::not_found(
+        "that folder is not offered, or not to you: ask an admin of its cluster for an offer or a new token",
+    )
 }
 
 /// Checks the id of a disk or a site.

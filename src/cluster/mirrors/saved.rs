@@ -12,7 +12,7 @@ use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
 use pinfold_state::roster::Fingerprint;
 use pinfold_state::tree::mirrors::{Mirror, MirrorLookup as _, MirrorSettings, ResolvedName, Source};
-use pinfold_state::tree::{EntryId, RestoreLookup as _, Tree};
+use pinfold_state::tree::{EntryId, Lookup as _, RestoreLookup as _, Tree};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -165,6 +165,11 @@ impl MirrorService {
     #[boxed]
     async fn restore_mirror(&self, saved: SavedMirror, secrets: &SavedSecrets) -> Result<()> {
         let SavedMirror { folder, settings, resolution, record, last_created, totals } = saved;
+        if self.local.tree().node(folder)?.is_none() {
+            return Err(Error::conflict(
+                "another folder has its name here: move that away, and restore again",
+            ));
+        }
         // The source sends again what is merely missing.
         let present = FolderTotals::differing(totals, self.local.tree(), folder).await?;
         let mut has_other_files = present.zip(totals).is_some_and(|(now, then)| now.files >= then.files);

@@ -131,8 +131,18 @@ impl MirrorService {
             last_created: Timestamp::now().unix_nanos(),
             ..Mirror::default()
         };
+        self.stop_passing_on(by, id).await?;
+        if !change.public {
+            self.files.view(by.clone()).mark(&folder, false).await?;
+        }
         self.save_mirror(id, mirror, secret).await?;
         self.conclude(by, "made a mirror in", &folder, change).await
+    }
+
+    /// The offers and links of a folder were made for other content than a new source brings.
+    async fn stop_passing_on(&self, by: &Principal, folder: EntryId) -> Result<()> {
+        self.pause_offers_in(folder).await?;
+        self.files.view(by.clone()).end_following_links(folder).await
     }
 
     #[boxed]
@@ -151,8 +161,7 @@ impl MirrorService {
         let ends_mark = settings.network != MirrorNetwork::Public
             && (old.network == MirrorNetwork::Public || old.name != settings.name);
         if old.name != settings.name {
-            self.pause_offers_in(folder.node.id).await?;
-            self.files.view(by.clone()).end_following_links(folder.node.id).await?;
+            self.stop_passing_on(by, folder.node.id).await?;
         }
         if ends_mark {
             self.files.view(by.clone()).mark(&folder, false).await?;

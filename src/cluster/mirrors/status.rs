@@ -6,7 +6,7 @@ use super::MirrorService;
 use crate::{Problem, ProblemKind};
 use pinfold_base::advice::own;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::Result;
 use pinfold_base::humanize;
 use pinfold_base::text::counted;
 use pinfold_base::types::FolderAccess;
@@ -75,22 +75,10 @@ fn age(mirror: &Mirror) -> u64 {
 
 /// What needs attention. It names no restricted folder, since it also goes into alerts.
 pub(crate) fn problems(local: &LocalPeer) -> Result<Vec<Problem>> {
-    let (tree, mut stale, mut others) = (local.tree(), Vec::new(), Vec::new());
-    let label = |id| {
-        Ok::<_, Error>(
-            tree.path_to(id)?
-                .filter(|path| path.access().is_none())
-                .map_or_else(|| "a restricted folder".to_owned(), |path| format!("{:?}", path.path())),
-        )
-    };
+    let (tree, mut others) = (local.tree(), Vec::new());
+    let stale = Vec::from_iter(stale_mirrors(local)?.into_iter().map(|problem| problem.what));
+    let label = |id| label(local, id);
     for (id, mirror) in tree.mirrors()? {
-        if let Some(limit) = mirror.settings.max_age.filter(|limit| age(&mirror) > *limit) {
-            stale.push(format!(
-                "the mirror in {} has not been brought up to date for over {}",
-                label(id)?,
-                humanize::span(limit)
-            ));
-        }
         // A poll fails whenever a site is offline, for which there is the alert on its age.
         let is_offline = mirror.settings.network == MirrorNetwork::Offline;
         if mirror.problem.as_ref().is_some_and(|problem| is_offline || problem.starts_with(REFUSED)) {
@@ -118,6 +106,24 @@ pub(crate) fn problems(local: &LocalPeer) -> Result<Vec<Problem>> {
     Ok(all
         .map(|(concern, texts)| Problem::new(concern, String::new(), texts.join("; "), own("mirror ls")))
         .collect())
+}
+
+/// A problem for each mirror that is too old, so that each gets its own alert. Its `peer` is the mirror's id.
+pub(crate) fn stale_mirrors(local: &LocalPeer) -> Result<Vec<Problem>> {
+    let mut stale = Vec::new();
+    for (id, mirror) in local.tree().mirrors()? {
+        if let Some(limit) = mirror.settings.max_age.filter(|limit| age(&mirror) > *limit) {
+            let (folder, limit) = (label(local, id)?, humanize::span(limit));
+            let what = format!("the mirror in {folder} has not been brought up to date for over {limit}");
+            stale.push(Problem::new(ProblemKind::Stale, format!("{id:016x}"), what, own("mirror ls")));
+        }
+    }
+    Ok(stale)
+}
+
+fn label(local: &LocalPeer, folder: EntryId) -> Result<String> {
+    let path = local.tree().path_to(folder)?.filter(|path| path.access().is_none());
+    Ok(path.map_or_else(|| "a restricted folder".to_owned(), |path| format!("{:?}", path.path())))
 }
 
 impl MirrorService {

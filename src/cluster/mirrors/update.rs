@@ -215,8 +215,11 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         self.check_limit(survey.total_bytes)?;
         let (stage, needed_bytes) = (MirrorStage::Receiving(random::id()?), survey.new_bytes);
         self.commit(&stored.ops, &|mirror| {
+            // After an older record of the same version, the newer one would count as news again.
+            if offered.is_news || !mirror.resolution.ends_with(&offered.resolution) {
+                mirror.record.clone_from(&offered.record);
+            }
             mirror.resolution = after_former_keys(&offered.resolution, &mirror.resolution);
-            mirror.record.clone_from(&offered.record);
             (mirror.stage, mirror.index, mirror.needed_bytes, mirror.problem) =
                 (stage, Some(stored.entry), needed_bytes, None);
         })

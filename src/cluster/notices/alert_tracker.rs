@@ -1,6 +1,6 @@
 //! Tracks what one group of recipients has been sent, and composes its next notices.
 
-use super::ledger::{parts, problem_key, AlertChange, AlertLedger};
+use super::ledger::{parts, problem_key, AlertChange, AlertLedger, Observation};
 use super::sending::NoticeState;
 use super::Notice;
 use crate::{names, ExpiredPins, Overview, Problem, ProblemKind};
@@ -13,9 +13,6 @@ use std::time::Duration;
 
 /// The problem name for expired pins.
 const EXPIRED: &str = "expired:";
-/// Another member's alert can appear up to this many seconds newer than it is, because its age dates from the
-/// last ping. A new alert comes at least an hour after the previous one.
-const DRIFT: i64 = 1_800;
 
 /// Times are monotonic, measured from a starting point that the caller chooses.
 #[derive(Default)]
@@ -45,8 +42,7 @@ impl AlertTracker {
     pub(super) fn hear(&mut self, told: &SentAlerts, expired: &ExpiredPins, now: Duration) {
         let before = self.ledger.last_begun(EXPIRED);
         self.ledger.hear(told, now.as_secs());
-        let last = self.ledger.last_begun(EXPIRED);
-        if last.is_some_and(|last| before.is_none_or(|before| last > before + DRIFT)) {
+        if self.ledger.last_begun(EXPIRED) != before {
             self.expired = expired.count;
         }
     }
@@ -62,7 +58,9 @@ impl AlertTracker {
         let gone = (expired.count > self.expired).then(|| gone(expired, self.expired));
         let problems: Vec<&Problem> =
             now.attention.iter().filter(|a| raises_alert(a.concern)).chain(&gone).collect();
-        let changes = self.ledger.update(&problems, at, delay).into_iter();
+        let is_unknown = &|name: &str| is_unknown(name, now);
+        let found = Observation { problems: &problems, lost_pins: now.content.lost.count, is_unknown };
+        let changes = self.ledger.update(&found, at, delay).into_iter();
         changes
             .map(|change| {
                 let notice = match &change {
@@ -144,36 +142,65 @@ fn gone(expired: &ExpiredPins, known: u64) -> Problem {
     )
 }
 
+/// The subject of a stale mirror's alert is no board.
+fn board_of(concern: ProblemKind, subject: &str) -> &str {
+    if concern == ProblemKind::Stale {
+        ""
+    } else {
+        subject
+    }
+}
+
 fn name_of(peer: &str, now: &Overview) -> String {
     let board = now.boards.iter().find(|board| board.peer == peer);
     board.map_or(peer, MemberHealth::label).to_owned()
 }
 
 fn begun(trouble: &Problem, now: &Overview) -> Notice {
-    let board = name_of(&trouble.peer, now);
+    let board = name_of(board_of(trouble.concern, &trouble.peer), now);
     Notice::new(trouble.concern, NoticeState::Begun, board, trouble.what.clone(), trouble.command.clone())
+}
+
+/// Whether a problem may be missing from the overview only because it cannot be seen.
+fn is_unknown(name: &str, now: &Overview) -> bool {
+    use ProblemKind::{Disk, Failed, Full, Lost, Outage, Short, Unfetched};
+    let Some((concern, peer)) = parts(name) else { return false };
+    let mut silent = now.boards.iter().filter(|board| !board.connected);
+    match concern {
+        Lost | Short | Failed | Unfetched | Full | Disk | Outage if !now.content.complete => true,
+        // While a board is off, such pins can count as lost instead.
+        Short | Failed | Unfetched => now.content.lost.count > 0 && silent.next().is_some(),
+        _ => silent.any(|board| board.peer == peer),
+    }
 }
 
 /// The notice that a problem is resolved; `None` if its board has left, or there is nothing to announce.
 fn over(name: &str, now: &Overview) -> Option<Notice> {
-    let (concern, peer) = parts(name)?;
+    let (concern, subject) = parts(name)?;
+    let peer = board_of(concern, subject);
     if !peer.is_empty() && !now.boards.iter().any(|board| board.peer == peer) {
         return None;
     }
     let board = name_of(peer, now);
     let what = match concern {
-        // A board that is off reports nothing, which does not mean that the problem is resolved.
-        _ if now.boards.iter().any(|board| board.peer == peer && !board.connected) => return None,
         ProblemKind::Leaderless => "there is a leader again, so things can be added".to_owned(),
         ProblemKind::Silent => format!("{board} is back"),
-        // While a board is off, a pin that was never fetched counts as lost.
+        // After a board was lost, a pin that was never fetched counts as lost.
         ProblemKind::Unfetched if now.content.lost.count > 0 => return None,
         ProblemKind::Unfetched => "the pins that were never fetched have been found or removed".to_owned(),
         ProblemKind::Lost if !now.content.never_fetched.is_empty() => {
             "everything that was ever fetched has a reachable copy again".to_owned()
         }
         ProblemKind::Lost => "everything has a reachable copy again".to_owned(),
+        ProblemKind::Stale if now.attention.iter().any(|other| other.concern == concern) => {
+            // Releases before 0.30 had one alert for all mirrors.
+            (!subject.is_empty())
+                .then(|| "one mirror is no longer older than allowed, but another still is".to_owned())?
+        }
         ProblemKind::Stale => "no mirror is older than allowed any more".to_owned(),
+        ProblemKind::Short if now.content.lost.count > 0 => {
+            "everything that is not lost has enough copies again".to_owned()
+        }
         ProblemKind::Short => "everything has enough copies again".to_owned(),
         // Files that were deleted early do not come back.
         ProblemKind::Full if peer.is_empty() => return None,
@@ -252,6 +279,58 @@ mod tests {
         let news = people.due_changes(&overview(), &expired, minutes(minute), DELAY);
         news.iter().for_each(|(change, _)| people.mark_sent(change, &expired, minutes(minute)));
         news.into_iter().filter_map(|(_, notice)| Some(notice?.message)).collect()
+    }
+
+    /// The overview of a complete check that finds so many lost pins, and these other problems.
+    fn checked(lost: u64, others: &[ProblemKind]) -> Overview {
+        let mut now = overview();
+        (now.content.complete, now.content.lost.count) = (true, lost);
+        let kinds = others.iter().copied().chain((lost > 0).then_some(ProblemKind::Lost));
+        now.attention = kinds
+            .map(|kind| Problem::new(kind, String::new(), format!("{kind:?} {lost}"), String::new()))
+            .collect();
+        now
+    }
+
+    /// The messages that are sent while the cluster stays like this for five minutes from `minute` on.
+    fn told(people: &mut AlertTracker, now: &Overview, minute: u64) -> Vec<String> {
+        let (expired, mut messages) = (ExpiredPins::default(), Vec::new());
+        for at in (minute..minute + 5).map(minutes) {
+            for (change, notice) in people.due_changes(now, &expired, at, DELAY) {
+                people.mark_sent(&change, &expired, at);
+                messages.extend(notice.map(|notice| notice.message));
+            }
+        }
+        messages
+    }
+
+    #[test]
+    fn an_old_loss_does_not_silence_a_new_one() {
+        let (mut people, mut other) = (AlertTracker::default(), AlertTracker::default());
+        let mut sent = Vec::new();
+        for (minute, lost) in [(0, 1), (5, 0), (10, 2), (15, 2), (20, 3), (80, 3), (200, 3)] {
+            sent.extend(told(&mut people, &checked(lost, &[]), minute));
+            other.hear(
+                &people.sent_alerts(minutes(minute + 5)),
+                &ExpiredPins::default(),
+                minutes(minute + 5),
+            );
+            // The boards take turns.
+            std::mem::swap(&mut people, &mut other);
+        }
+        assert_eq!(sent, ["Lost 1", "everything has a reachable copy again", "Lost 2", "Lost 3"]);
+    }
+
+    #[test]
+    fn a_problem_that_cannot_be_seen_has_not_ended() {
+        let mut people = AlertTracker::default();
+        assert_eq!(told(&mut people, &checked(0, &[ProblemKind::Short]), 0), ["Short 0"]);
+        assert_eq!(told(&mut people, &overview(), 5), [""; 0], "the content was not checked");
+        let mut without_board = checked(1, &[]);
+        let silent = serde_json::json!({ "peer": "b", "peername": "b", "raft_id": "2", "role": "voter", "connected": false });
+        without_board.boards.push(serde_json::from_value(silent).expect("a member"));
+        assert_eq!(told(&mut people, &without_board, 10), ["Lost 1"]);
+        assert_eq!(told(&mut people, &checked(0, &[]), 15).len(), 2);
     }
 
     #[test]

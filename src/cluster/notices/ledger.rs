@@ -6,17 +6,22 @@ use pinfold_base::json_file::{JsonFile, JsonLayout};
 use pinfold_base::sorting::SharedSort as _;
 use pinfold_peer::monitor::{SentAlert, SentAlerts};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 /// The minimum number of seconds between alerts for the same problem, however often it flaps.
 const MIN_REPEAT_SECS: u64 = 3_600;
+/// Another member's alert can appear up to this many seconds newer than it is, because its age dates from the
+/// last ping. A new alert comes at least [`MIN_REPEAT_SECS`] after the previous one.
+const DRIFT: i64 = 1_800;
 /// How many seconds a resolved problem is remembered. Otherwise a member that was away and still had it as
 /// ongoing would announce its end again.
 const RETENTION_SECS: u64 = 7 * 24 * 3_600;
 /// The maximum number of problems that are shared and saved; they travel with every ping.
 const MAX_MARKS: usize = 32;
+const LOST: &str = "lost:";
 
 /// A change to report, with the problem's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +74,15 @@ struct LedgerEntry {
     begun: i64,
     heard: i64,
     lasts: bool,
+    count: Option<u64>,
+}
+
+/// What a check of the cluster has found.
+pub(super) struct Observation<'a> {
+    pub(super) problems: &'a [&'a Problem],
+    pub(super) lost_pins: u64,
+    /// Whether the check cannot tell if the problem of this name has ended.
+    pub(super) is_unknown: &'a dyn Fn(&str) -> bool,
 }
 
 #[derive(Default)]
@@ -82,6 +96,8 @@ pub(super) struct AlertLedger {
     last_turn: Duration,
     /// Whether another member has taken over, so that only what is in `since` is still ours to tell.
     has_handed_over: bool,
+    /// As of the last update.
+    lost_pins: u64,
 }
 
 impl AlertLedger {
@@ -100,9 +116,21 @@ impl AlertLedger {
 
     fn take(&mut self, name: String, mark: &SentAlert, now: u64) {
         let at = |age: u64| i64::try_from(now).unwrap_or(i64::MAX).saturating_sub_unsigned(age);
-        let entry = LedgerEntry { begun: at(mark.begun), heard: at(mark.heard), lasts: mark.lasts };
-        if self.told.get(&name).is_none_or(|known| known.heard < entry.heard) {
-            self.told.insert(name, entry);
+        let entry = LedgerEntry {
+            begun: at(mark.begun),
+            heard: at(mark.heard),
+            lasts: mark.lasts,
+            count: mark.count,
+        };
+        let known = self.told.entry(name).or_insert(entry);
+        // A known mark keeps its times. It looks newer each time it is passed on, so otherwise it would never age.
+        let is_same_time = entry.begun.abs_diff(known.begun) <= DRIFT.unsigned_abs();
+        let growth = entry.count.zip(known.count).map_or(Ordering::Equal, |(new, old)| new.cmp(&old));
+        let is_newer = if is_same_time { growth.is_gt() } else { entry.begun > known.begun };
+        if is_newer {
+            *known = entry;
+        } else if is_same_time && growth.is_eq() && known.lasts && !entry.lasts {
+            (known.heard, known.lasts) = (entry.heard, false);
         }
     }
 
@@ -122,7 +150,9 @@ impl AlertLedger {
         let mut marks: Vec<(&String, SentAlert)> = self
             .told
             .iter()
-            .map(|(name, e)| (name, SentAlert { begun: age(e.begun), heard: age(e.heard), lasts: e.lasts }))
+            .map(|(name, e)| {
+                (name, SentAlert { begun: age(e.begun), heard: age(e.heard), lasts: e.lasts, count: e.count })
+            })
             .filter(|(_, mark)| mark.lasts || mark.heard < RETENTION_SECS)
             .collect();
         marks.shared_sort_by_key(|(_, mark)| mark.heard);
@@ -142,17 +172,26 @@ impl AlertLedger {
         (self.last_turn, self.has_handed_over) = (now, false);
     }
 
-    /// The changes to report now, given all current problems.
+    /// The changes to report now.
     pub(super) fn update(
         &mut self,
-        problems: &[&Problem],
+        found: &Observation<'_>,
         now: Duration,
         delay: Duration,
     ) -> Vec<AlertChange> {
-        let current: Vec<String> = problems.iter().map(|of| problem_key(of)).collect();
-        let known =
-            |ledger: &AlertLedger, name: &String| ledger.told.get(name).is_some_and(|entry| entry.lasts);
-        let over = self.told.iter().filter(|(name, entry)| entry.lasts && !current.contains(name));
+        self.lost_pins = found.lost_pins;
+        let current: Vec<String> = found.problems.iter().map(|of| problem_key(of)).collect();
+        // An old loss must not silence a new one.
+        let known = |ledger: &AlertLedger, name: &String| {
+            ledger
+                .told
+                .get(name)
+                .is_some_and(|entry| entry.lasts && entry.count.is_none_or(|told| found.lost_pins <= told))
+        };
+        let over = self
+            .told
+            .iter()
+            .filter(|(name, entry)| entry.lasts && !current.contains(name) && !(found.is_unknown)(name));
         let news: Vec<(String, bool)> = current
             .iter()
             .filter(|name| !known(self, name))
@@ -171,10 +210,10 @@ impl AlertLedger {
                 self.since.remove(&what);
             }
             let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-            let again = self
-                .told
-                .get(&what.0)
-                .is_some_and(|e| seconds.saturating_sub(e.begun) < MIN_REPEAT_SECS as i64);
+            let again = self.told.get(&what.0).is_some_and(|told| {
+                let has_doubled = told.count.is_some_and(|count| found.lost_pins / 2 >= count.max(1));
+                seconds.saturating_sub(told.begun) < MIN_REPEAT_SECS as i64 && !has_doubled
+            });
             match what {
                 _ if now.saturating_sub(since) < delay => {}
                 (name, true) if !again => changes.push(AlertChange::Begun(name)),
@@ -187,11 +226,13 @@ impl AlertLedger {
 
     pub(super) fn mark_sent(&mut self, change: &AlertChange, now: u64) {
         let now_at = i64::try_from(now).unwrap_or(i64::MAX);
-        let begun = match change {
-            AlertChange::Begun(_) => now_at,
-            AlertChange::Over(name) => self.last_begun(name).unwrap_or(now_at),
+        let (begun, count) = match change {
+            AlertChange::Begun(name) => (now_at, (name == LOST).then_some(self.lost_pins)),
+            AlertChange::Over(name) => {
+                self.told.get(name).map_or((now_at, None), |told| (told.begun, told.count))
+            }
         };
-        let entry = LedgerEntry { begun, heard: now_at, lasts: change.lasts() };
+        let entry = LedgerEntry { begun, heard: now_at, lasts: change.lasts(), count };
         self.told.insert(change.name().to_owned(), entry);
         let Some(file) = &self.file else { return };
         let saved = LedgerFile { written: Timestamp::now().secs, told: self.sent_alerts(now) };
@@ -217,7 +258,8 @@ mod tests {
 
     /// Returns the changes that are due, and records them as sent.
     fn update(ledger: &mut AlertLedger, problems: &[&Problem], at: Duration) -> Vec<AlertChange> {
-        let changes = ledger.update(problems, at, DELAY);
+        let changes =
+            ledger.update(&Observation { problems, lost_pins: 0, is_unknown: &|_| false }, at, DELAY);
         changes.iter().for_each(|change| ledger.mark_sent(change, at.as_secs()));
         changes
     }
@@ -287,6 +329,40 @@ mod tests {
         other.hear(&sender.sent_alerts(604 * 60), 604 * 60);
         for minute in 605..615 {
             assert_eq!(update(&mut other, &[], minutes(minute)), []);
+        }
+    }
+
+    #[test]
+    fn members_that_exchange_their_marks_tell_each_beginning_and_end_once() {
+        let [mut sender, mut other] = [(); 2].map(|()| AlertLedger::default());
+        let (cellar, mut pings, mut sent) = (silent("a"), <[SentAlerts; 2]>::default(), Vec::new());
+        for minute in 0..300 {
+            // Each hears what the other had a minute ago.
+            sender.hear(&pings[1], minute * 60);
+            other.hear(&pings[0], minute * 60);
+            let problems: &[&Problem] = if minute % 120 < 10 { &[&cellar] } else { &[] };
+            let changes = update(&mut sender, problems, minutes(minute));
+            sent.extend(changes.iter().map(|change| (minute, change.lasts())));
+            pings = [&sender, &other].map(|ledger| ledger.sent_alerts(minute * 60));
+        }
+        assert_eq!(sent, [(3, true), (13, false), (123, true), (133, false), (243, true), (253, false)]);
+        assert!(!pings[1]["silent:a"].lasts);
+    }
+
+    #[test]
+    fn a_mark_from_before_the_clock_went_back_does_not_revive_its_problem() {
+        let dir = tempfile::tempdir().expect("folder");
+        let file = dir.path().join("told");
+        let told = [("silent:a".to_owned(), SentAlert { lasts: true, ..SentAlert::default() })].into();
+        let written = Timestamp::now().secs + 3 * 365 * 86_400;
+        JsonLayout::Compact.write(&file, &LedgerFile { written, told }).expect("written");
+        let (mut sender, cellar) = (AlertLedger::default(), silent("a"));
+        for (minute, problems) in [(0, &[&cellar][..]), (3, &[&cellar]), (4, &[]), (7, &[])] {
+            update(&mut sender, problems, minutes(minute));
+        }
+        sender.hear(&AlertLedger::open(file).sent_alerts(0), 100 * 60);
+        for minute in 100..110 {
+            assert_eq!(update(&mut sender, &[], minutes(minute)), []);
         }
     }
 

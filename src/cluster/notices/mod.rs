@@ -25,7 +25,8 @@ pub use programs::deliver;
 use recipients::Recipients;
 use sending::{Destinations, Notice};
 
-use crate::{Cluster, ContentHealth, ExpiredPins, Overview};
+use crate::backup_jobs::BackupStatus;
+use crate::{Cluster, ContentHealth, ExpiredPins, Overview, Problem};
 use alert_tracker::AlertTracker;
 use async_channel::Receiver;
 use async_trait::async_trait;
@@ -86,8 +87,11 @@ pub struct Notifier {
     of_cluster: Option<Recipients>,
     changes: Receiver<Event>,
     subscribers: Option<AlertTracker>,
-    /// The last complete check.
+    /// The last complete check since this board took its turn; the default is incomplete.
     content: ContentHealth,
+    /// As last read. A failed read must neither end their problems nor hold back other alerts.
+    backup: Option<BackupStatus>,
+    mirror_problems: Vec<Problem>,
     full_survey: FullSurvey,
     started: Instant,
 }
@@ -105,6 +109,8 @@ impl Notifier {
             folder,
             subscribers: None,
             content: ContentHealth::default(),
+            backup: None,
+            mirror_problems: Vec::new(),
             full_survey: FullSurvey::default(),
             started: Instant::now(),
         }
@@ -175,7 +181,7 @@ impl Worker for Notifier {
             self.subscribers = Some(AlertTracker::from_now(&cluster.events().expired()));
         }
         if !had_turn && self.subscribers.is_none() {
-            self.full_survey = FullSurvey::default();
+            (self.content, self.full_survey) = Default::default();
             return Ok(());
         }
         match cluster.health().content_health().await {
@@ -194,17 +200,19 @@ impl Worker for Notifier {
             Ok(_) => {}
             Err(error) => log::debug!(target: "notices", "cannot check the content: {error}"),
         }
-        let backup = cluster.backup_jobs().status().await?;
+        let backup_read = cluster.backup_jobs().status().await.map(|backup| self.backup = backup);
+        let mirrors_read =
+            crate::mirrors::stale_mirrors(&cluster.0.local).map(|all| self.mirror_problems = all);
         let vitals = cluster.health().vitals(false).await;
         // The survey can take seconds, in which a board that has come back may have taken over.
         let turns = self.turns();
         let mut now = Overview::of(cluster.health().consensus_health(), self.content.clone())
-            .with_backup(backup)
+            .with_backup(self.backup.clone())
             .with_vitals(vitals);
-        now.attention.extend(crate::mirrors::problems(&cluster.0.local)?);
+        now.attention.extend(self.mirror_problems.iter().cloned());
         let expired = cluster.events().expired();
         self.tell_subscribers(&now, &expired);
-        let mut outcome = Ok(());
+        let mut outcome = backup_read.and(mirrors_read);
         for (group, is_our_turn) in self.groups().zip(turns) {
             if is_our_turn {
                 outcome = outcome.and(group.send_due_alerts(&now, &expired, delay).await);

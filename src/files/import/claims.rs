@@ -24,7 +24,7 @@ impl TreeMerge {
         let record = &mut saved.record;
         if !record.drop_missing_pins(&self.files.tree)? {
             self.queue.count_skipped();
-            return Err(Error::not_found("its pin is missing"));
+            return Err(Error::not_found("the cluster did not take its content"));
         }
         let entry = &mut record.entry;
         let mut pins = Vec::from_iter(self.pin(entry.preview)?);

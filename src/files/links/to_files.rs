@@ -278,13 +278,23 @@ impl Files {
     #[boxed]
     pub async fn end_following_links(&self, folder: EntryId) -> Result<()> {
         for link in self.tree.children(LINKED, b"", MAX_LINKS)? {
-            let target = self.linked(link.id)?.filter(|_| matches!(link.body, EntryKind::Pointer(_)));
-            if target.is_some_and(|target| target.nodes().any(|above| above.id == folder)) {
+            // Also those that show nothing now, since their creators may get their rights back.
+            if self.followed_by(&link)?.is_some_and(|target| target.nodes().any(|above| above.id == folder)) {
                 self.commit(vec![Op::Discard(link.expected())]).await?;
                 self.audit(&format!("revoked the link {:016x}", link.id)).await;
             }
         }
         Ok(())
+    }
+
+    /// What a link follows, wherever that is and whoever may read it.
+    fn followed_by(&self, link: &Entry) -> Result<Option<NodePath>> {
+        let (EntryKind::Pointer(_), Some(origin)) = (&link.body, &link.origin) else { return Ok(None) };
+        if let Some(target) = link.terms.link.as_ref().and_then(|terms| terms.follows) {
+            return self.tree.path_to(target.id);
+        }
+        let named = self.tree.child(origin.folder, &Name::new(&link.name)?.key)?;
+        Ok(self.tree.path_to(origin.folder)?.zip(named).map(|(folder, node)| folder.down(node)))
     }
 
     /// The file or folder of an open link.
@@ -295,19 +305,10 @@ impl Files {
         if matches!(link.node.body, EntryKind::Pinned { .. }) || !self.service.is_open(&link.node)? {
             return Ok(None);
         }
-        let Entry { body: EntryKind::Pointer(creator), origin: Some(origin), name, terms, .. } =
-            &*link.node.entry
-        else {
+        let Entry { body: EntryKind::Pointer(creator), origin: Some(origin), .. } = &*link.node.entry else {
             return Ok(Some(link));
         };
-        let target = match terms.link.as_ref().and_then(|terms| terms.follows) {
-            Some(target) => self.tree.path_to(target.id)?,
-            None => {
-                let named = self.tree.child(origin.folder, &Name::new(name)?.key)?;
-                self.tree.path_to(origin.folder)?.zip(named).map(|(folder, node)| folder.down(node))
-            }
-        };
-        let target = target.filter(|target| target.area() == ROOT);
+        let target = self.followed_by(&link.node)?.filter(|target| target.area() == ROOT);
         // The target may have moved to another user's folder, or such a folder may have taken its name.
         let owner = |access: Option<&FolderAccess>| access.and_then(|access| access.owner.clone());
         Ok(target.filter(|target| match creator {

@@ -126,6 +126,7 @@ impl Files {
                 status: RequestStatus::Failed,
                 copies: 0,
                 wanted: boards,
+                silent: 0,
                 retrying: false,
             });
         };
@@ -137,6 +138,7 @@ impl Files {
             status: RequestStatus::Pinned,
             copies: boards,
             wanted: boards,
+            silent: 0,
             retrying: false,
         }))
     }

@@ -11,8 +11,8 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::types::AccessLevel;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
-    Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Op, OwnSettings,
-    RemovalOrigin, REMOVED, ROOT,
+    returning_access, Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath,
+    Op, OwnSettings, RemovalOrigin, REMOVED, ROOT,
 };
 
 /// The operations that copy settings from `old` where `folder` has none. Permissions and quotas are part of
@@ -79,21 +79,29 @@ impl Files {
             || latest.and_then(|latest| latest.entry.origin).is_some_and(|origin| origin.replaced))
     }
 
-    /// The existing folder to merge a removed one into. Earlier versions, folders that still have their CID,
-    /// and a token's folder are never merged.
+    /// The existing folder to merge a removed one into. Earlier versions and folders that still have their CID are
+    /// never merged.
     fn merges_with(&self, removed: &Node, folder: EntryId) -> Result<Option<Node>> {
+        if removed.origin.as_ref().is_some_and(|origin| origin.replaced) || removed.content.is_some() {
+            return Ok(None);
+        }
+        self.equivalent_folder(removed, folder)
+    }
+
+    /// The folder of the same name, unless a merge would lose the removed one's permissions or a token.
+    fn equivalent_folder(&self, removed: &Node, folder: EntryId) -> Result<Option<Node>> {
+        if !removed.is_folder() {
+            return Ok(None);
+        }
         let roster = self.service.local.accounts().roster()?;
         let mut scopes = roster.rights.grants.values().filter_map(|grant| grant.scope);
-        let stays_apart = !removed.is_folder()
-            || removed.origin.as_ref().is_some_and(|origin| origin.replaced)
-            || removed.content.is_some()
-            || scopes.any(|scope| scope.folder == removed.id);
+        let has_token = scopes.any(|scope| scope.folder == removed.id);
         let there = self.tree.child(folder, &Name::new(&removed.name)?.key)?;
         Ok(there.filter(|there| {
-            !stays_apart
+            !has_token
                 && self.tree.mirror(there.id) == Ok(None)
                 && there.is_folder()
-                && there.access() == removed.own_access()
+                && [there.access(), there.own_access()].contains(&removed.own_access())
         }))
     }
 
@@ -142,11 +150,7 @@ impl Files {
             self.commit(settings).await?;
             let mut nodes = self.visible(self.tree.list(from.id));
             while let Some((_, node)) = nodes.try_next().await? {
-                match self
-                    .tree
-                    .child(into.id, &node.key)?
-                    .filter(|there| there.is_folder() && node.is_folder())
-                {
+                match self.equivalent_folder(&node, into.id)? {
                     Some(there) => pairs.push((node, there)),
                     None => drop(self.place(&[], &IncomingEntry::moved(node), &target(&into)).await?),
                 }
@@ -202,8 +206,9 @@ impl Files {
     ) -> Result<EntryId> {
         let removed_top = old.filter(|old| old.origin.as_ref().is_some_and(|origin| origin.folder == ROOT));
         // The original folder may have been restricted since the removal.
-        let readers = self.tree.access_at(origin)?;
-        let access = removed_top.map_or(readers.as_ref(), |top| top.access()).filter(|_| above == ROOT);
+        let readers = removed_top
+            .map_or_else(|| self.tree.access_at(origin), |top| returning_access(&self.tree, top))?;
+        let access = readers.as_ref().filter(|_| above == ROOT);
         // Look up each name only once: a folder that appears afterwards may have different permissions.
         let mut there = None;
         let name = name.or_numbered(true, |name| {
@@ -227,6 +232,8 @@ impl Files {
         let target = WriteTarget { folder: above, name: Some(name), taken: OnConflict::Refuse, merge: false };
         let (mut ops, _) = self.plan(&IncomingEntry::created(folder.clone()), &target, None)?;
         ops.extend(old.map(|old| inheriting(&folder, old)).unwrap_or_default());
+        let dormant = old.and_then(|old| old.terms.dormant.clone()).filter(|_| above != ROOT);
+        ops.extend(dormant.map(|dormant| Op::Set(folder.id, EntrySetting::Dormant(dormant))));
         self.commit(ops).await.map(|()| folder.id)
     }
 }

@@ -13,9 +13,10 @@ use pinfold_peer::pins::summary::RequestStatus;
 use pinfold_peer::timers::Timers;
 use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{
-    EntryId, Lineage, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, Retention, Tree, LINKED,
-    REMOVED, ROOT,
+    EntryId, EntrySetting, Lineage, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, Retention, Tree,
+    LINKED, REMOVED, ROOT,
 };
+use pinfold_state::version;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
@@ -79,7 +80,11 @@ impl RetentionClock {
 
 impl Files {
     pub(crate) fn or_default(&self, seconds: Option<u64>) -> Duration {
-        seconds.map_or(self.service.local.settings.versions_kept_for, Duration::from_secs)
+        seconds.map_or_else(|| self.default_retention().0, Duration::from_secs)
+    }
+
+    fn default_retention(&self) -> (Duration, u32) {
+        *self.default_retention.get_or_init(|| self.service.metrics.default_retention())
     }
 
     /// How long entries removed from this place can be restored.
@@ -102,11 +107,18 @@ impl Files {
 
     /// A removed entry's retention: the value at its removal, or its folder's if that has since been raised.
     fn kept_for(&self, origin: &RemovalOrigin, node: &Node) -> Result<Duration> {
+        let raised = self.raised_keep(origin, node)?.or(node.terms.retention.keep);
+        Ok(self.or_default(raised).max(Duration::from_secs(node.terms.longest_keep.unwrap_or(0))))
+    }
+
+    /// The retention time of a removed entry's folder, if that is longer than the entry's.
+    fn raised_keep(&self, origin: &RemovalOrigin, node: &Node) -> Result<Option<u64>> {
         let folder = self.tree.path_to(origin.folder)?.filter(|_| node.terms.keep.is_none());
-        let more = folder
-            .and_then(|folder| folder.keep().or(folder.top()?.terms.retention.keep))
-            .max(node.terms.longest_keep);
-        Ok(self.or_default(node.terms.retention.keep).max(Duration::from_secs(more.unwrap_or(0))))
+        let keep = folder.and_then(|folder| match folder.area() {
+            ROOT => Some(self.keep(&folder).as_secs()),
+            _ => folder.keep().or(folder.top()?.terms.retention.keep),
+        });
+        Ok(keep.filter(|keep| Duration::from_secs(*keep) > self.or_default(node.terms.retention.keep)))
     }
 
     pub fn kept_until(&self, origin: &RemovalOrigin, node: &Node) -> Result<Timestamp> {
@@ -172,7 +184,8 @@ impl Files {
         if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_history()? {
             return Ok(());
         }
-        let (settings, began) = (&self.service.local.settings, self.tree.0.applied().index);
+        let (kept, began) = (self.default_retention().1 as usize, self.tree.0.applied().index);
+        let records_raises = self.tree.speaks(version::PRIVATE_SUCCESSORS)?;
         let now = RetentionClock {
             marks: self.marks(ages).await?,
             wall: self.service.local.confirmed_time().await?,
@@ -214,14 +227,12 @@ impl Files {
                 versions.entry(node.line).or_default().push((node.terms.removed_in, origin.at, node.id));
             }
         }
-        let (tree, kept) = (self.tree.clone(), settings.versions_kept as usize);
+        let tree = self.tree.clone();
         let surplus = runtime::unblock(move || surplus_versions(&tree, versions, kept)).await?;
         let mut removed = self.set_aside(REMOVED, AccessLevel::Read);
         while let Some((origin, node)) = removed.try_next().await? {
             let is_surplus = surplus.contains(&node.id)
-                || settings.versions_kept == 0
-                    && is_placeholder(&origin, &node)
-                    && !node.terms.retention.is_protected;
+                || kept == 0 && is_placeholder(&origin, &node) && !node.terms.retention.is_protected;
             let quota =
                 if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin, &node)? };
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
@@ -239,6 +250,9 @@ impl Files {
                     *used = used.saturating_sub(node.size);
                 }
                 self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
+            } else if let Some(keep) = self.raised_keep(&origin, &node)?.filter(|_| records_raises) {
+                // Otherwise moving the folder, or shortening its time again, would take the raise back.
+                self.push(&mut batch, vec![Op::Set(node.id, EntrySetting::KeptFor(keep))]).await?;
             }
         }
         self.commit(batch.take()).await

@@ -182,8 +182,11 @@ impl Files {
             } else {
                 0
             };
-        self.check_shared_quota(&to, from.map_or(entry.size, |from| from.node.size).saturating_sub(replaced))
-            .await
+        // What an append-only token has removed from this folder counts already.
+        let charge = from.as_ref().and_then(|from| from.top()?.terms.retention.charge);
+        let charged = charge.filter(|(folder, _)| *folder == top.id).map_or(0, |(_, bytes)| bytes);
+        let size = from.map_or(entry.size, |from| from.node.size);
+        self.check_shared_quota(&to, size.saturating_sub(replaced).saturating_sub(charged)).await
     }
 
     /// Refuses `bytes` more at a place if that exceeds its quota, counting pooled folders and links.

@@ -321,7 +321,10 @@ impl Node {
     pub(super) async fn bring(&self, task: PinTask, progress: PinProgress) -> Result<Lease> {
         let (_unpinned, lease, dag) = (Unfinished(self), self.lease().await, (task.cid, task.mode));
         let session = self.session(FetchPurpose::Pin(Arc::new(task)));
-        self.fetch_dag(&session, dag, ReadPolicy::Linkable, lease.id(), &progress).await?;
+        // Every start and every change of a marked folder comes here, and must not read all its files.
+        let is_stored = self.blocking(move |node| node.store.size(&dag.0)).await?.is_some();
+        let reading = if is_stored { ReadPolicy::Branches } else { ReadPolicy::Linkable };
+        self.fetch_dag(&session, dag, reading, lease.id(), &progress).await?;
         self.store.sync().await.map(|()| lease)
     }
 

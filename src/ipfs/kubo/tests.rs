@@ -435,6 +435,28 @@ fn blocks_are_checked_on_both_ways() {
 }
 
 #[test]
+fn nothing_is_dropped_unless_a_whole_pass_has_found_only_wrong_hashes() {
+    let rotten = hash::cid_of(1, hash::RAW, b"hello");
+    let (mismatch, complete) = ("block in storage has different hash than requested", "verify complete");
+    for (reason, end, drops) in
+        [(mismatch, complete, 1), ("input/output error", complete, 0), (mismatch, "context canceled", 0)]
+    {
+        let line = format!("{{\"Msg\":\"block {CID} was corrupt ({reason})\"}}\n");
+        let pass = format!(
+            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Stream-Error\r\nConnection: close\r\n\r\n\
+             {:x}\r\n{line}\r\n0\r\nX-Stream-Error: {end}\r\n\r\n",
+            line.len()
+        );
+        let fake = FakeDaemon::start(&[
+            ("block/get", ScriptedReply::Json("hellO".into())),
+            ("repo/verify", ScriptedReply::Raw(pass)),
+        ]);
+        assert!(block_on(kubo(&fake).replace_bad_blocks(&rotten, PinMode::Direct, &quiet())).is_err());
+        assert_eq!(fake.count("drop=true"), drops, "{reason}, {end}");
+    }
+}
+
+#[test]
 fn garbage_collection_yields_cids_and_errors_as_they_come() {
     let gone = hash::cid_of(1, hash::RAW, b"gone");
     let line = format!("{{\"Key\":{{\"/\":\"{gone}\"}}}}\n");

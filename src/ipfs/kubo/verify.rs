@@ -24,7 +24,10 @@ const MAX_REMEMBERED: usize = 10_000;
 /// Blocks that nobody has, and that a repair goes past. Each takes a whole `pin_timeout`.
 const MAX_SKIPPED: usize = 16;
 const READS_AT_ONCE: usize = 4;
-const NOT_PERMITTED: &str = "permission denied";
+/// The errors of the operating system with which Kubo fails to read a block that may be intact.
+const READ_FAILURES: [&str; 2] = ["permission denied", "input/output error"];
+/// Kubo calls every block corrupt that it cannot return. Only this reason shows that it is.
+const HASH_MISMATCH: &str = "different hash than requested";
 
 #[derive(Default)]
 pub(super) struct Repairs {
@@ -39,6 +42,10 @@ enum BlockState {
     Damaged,
     /// It may be intact, so it must not be dropped.
     Unreadable(Error),
+}
+
+fn is_read_failure(error: &Error) -> bool {
+    error.kind() == Kind::Ipfs && READ_FAILURES.iter().any(|failure| error.message().contains(failure))
 }
 
 impl Kubo {
@@ -142,9 +149,7 @@ impl Kubo {
             Ok(block) => Ok(BlockState::Whole(block)),
             Err(error) if error.kind() == Kind::NotFound => Ok(BlockState::Missing),
             Err(error) if error.kind() == Kind::Corrupt => Ok(BlockState::Damaged),
-            Err(error) if error.kind() == Kind::Ipfs && error.message().contains(NOT_PERMITTED) => {
-                Ok(BlockState::Unreadable(error))
-            }
+            Err(error) if is_read_failure(&error) => Ok(BlockState::Unreadable(error)),
             Err(error) => Err(error),
         }
     }
@@ -167,7 +172,7 @@ impl Kubo {
         Ok(block)
     }
 
-    /// Kubo would also drop the blocks that it may not open, and those may be intact only copies.
+    /// Kubo would also drop the blocks that it fails to read, and those may be intact only copies.
     async fn check_all_readable(&self, damaged: &Cid) -> Result<()> {
         #[derive(Deserialize)]
         struct Finding {
@@ -178,7 +183,7 @@ impl Kubo {
         let search = async {
             let mut lines = self.client.call("repo/verify", limit).await?.lines();
             while let Some(Finding { message }) = lines.next(limit).await? {
-                if message.contains(NOT_PERMITTED) {
+                if message.contains(" was corrupt ") && !message.contains(HASH_MISMATCH) {
                     return Ok(Some(message));
                 }
             }
@@ -186,12 +191,12 @@ impl Kubo {
         };
         match search.await {
             Ok(Some(finding)) => Err(Error::ipfs(format!(
-                "the damaged block {damaged} cannot be replaced while the IPFS daemon may not read another \
-                 ({finding:?}): correct the permissions in its repository"
+                "the damaged block {damaged} cannot be replaced while the IPFS daemon cannot read another \
+                 ({finding:?}): correct the permissions in its repository, or check its disk"
             ))),
-            Err(error) if [Kind::Timeout, Kind::Unavailable].contains(&error.kind()) => Err(error),
             // Kubo ends with an error whenever it has found damage.
-            Ok(None) | Err(_) => Ok(()),
+            Err(error) if error.message().contains("verify complete") => Ok(()),
+            finished => finished.map(drop),
         }
     }
 

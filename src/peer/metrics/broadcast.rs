@@ -187,6 +187,16 @@ impl MetricsService {
         std::mem::take(&mut self.passed_tests.lock()[group as usize])
     }
 
+    /// The highest `versions_kept_for` and `versions_kept` of the boards, since any of them may have promised its own.
+    pub fn default_retention(&self) -> (Duration, u32) {
+        let (own, boards) = (&self.local.settings, self.local.holder_ids());
+        let monitor = self.readings.lock();
+        let others = boards.iter().filter_map(|board| monitor.last_ping(board)?.retention);
+        others.fold((own.versions_kept_for, own.versions_kept), |(time, count), (seconds, versions)| {
+            (time.max(Duration::from_secs(seconds)), count.max(versions))
+        })
+    }
+
     pub fn undelivered(&self, member: &PeerId) -> String {
         self.readings.lock().last_ping(member).map_or_else(String::new, |ping| ping.undelivered)
     }

@@ -71,6 +71,9 @@ pub struct SentAlert {
     pub heard: u64,
     /// Whether the problem is ongoing, as far as the recipients know.
     pub lasts: bool,
+    /// How many pins an alert about lost content has named. Releases before 0.30 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<u64>,
 }
 
 /// The value of a `ping` metric.
@@ -117,6 +120,9 @@ pub struct Ping {
     /// The cluster's name, while another device keeps this board from answering it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_name: Option<String>,
+    /// The peer's `versions_kept_for` in seconds, and its `versions_kept`; absent before 0.30.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<(u64, u32)>,
 }
 
 /// A number for the machine with this name.

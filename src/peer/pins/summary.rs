@@ -47,6 +47,8 @@ pub struct ReplicaSummary {
     /// Boards in reach that have the pin.
     pub copies: u16,
     pub wanted: u16,
+    /// Holders that do not answer.
+    pub silent: u16,
     /// Whether the status is queued or pinning only because a failed attempt is being repeated.
     pub retrying: bool,
 }
@@ -64,7 +66,13 @@ impl ReplicaSummary {
         let number = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
         let wanted = copies.named.max(copies.fewest.unwrap_or(0));
         let retrying = status != RequestStatus::Pinned && copies.is_retried();
-        ReplicaSummary { status, copies: number(copies.there), wanted: number(wanted), retrying }
+        ReplicaSummary {
+            status,
+            copies: number(copies.there),
+            wanted: number(wanted),
+            silent: number(copies.silent),
+            retrying,
+        }
     }
 
     /// The status by which people filter. A pin counts as failed until an attempt succeeds, so that it does

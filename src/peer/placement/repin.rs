@@ -190,7 +190,10 @@ impl RepinState {
             Event::Pinned(pin) | Event::Moved(pin) => match MovablePin::counted(pin) {
                 Some(pin) => {
                     verifications.observe(&pin.cid, &pin.subject());
+                    // An upload can outlast the drain of its holder.
                     pin.subject().is_miscounted()
+                        || matches!(event, Event::Pinned(_))
+                            && pin.holders.iter().any(|peer| verifications.is_leaving(peer))
                 }
                 None => {
                     verifications.close(&pin.cid);

@@ -97,8 +97,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     if let Some(cid) = last.as_deref().filter(|_| args.merge) {
         warn_about_merge(ctl, args, cid, merged.as_deref());
     }
-    if let Some(path) = merged.as_ref().filter(|_| waiting.wait && uploaded.is_none()) {
-        return wait::until_stored(ctl.client, &tree_path(path)?, &waiting, limit);
+    // A merge uploads only what differs, but the rest may lack copies too.
+    if let Some(path) = merged.as_ref().filter(|_| waiting.wait && (args.merge || uploaded.is_none())) {
+        wait::until_stored(ctl.client, &tree_path(path)?, &waiting, limit)?;
     }
     let Some(cid) = uploaded.filter(|_| !args.no_pin && (waiting.wait || args.expire_in.is_some())) else {
         return Ok(());

@@ -112,7 +112,7 @@ pub fn until(
     }
 }
 
-/// Waits until a file or folder has all its copies, or as many as the limit asks for.
+/// Waits until a file or folder has its copies on the holders that answer, or as many as the limit asks for.
 pub fn until_stored(
     client: &Client,
     path: &TreePath,
@@ -123,7 +123,7 @@ pub fn until_stored(
     let progress = Progress::start("pinning", Unit::Peers, 0);
     loop {
         let (stat, _): (FileStat, _) =
-            client.ask(&Method::GET, &format!("{}?format=stat&copies=true", address(path)))?;
+            client.ask(&Method::GET, &format!("{}?format=stat&copies=true&in-reach=true", address(path)))?;
         // An older board does not report copies, so its acknowledgement of the upload has to do.
         let Some((there, of)) = stat.stored else { return Ok(()) };
         progress.set_total(of.into());

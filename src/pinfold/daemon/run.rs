@@ -240,11 +240,12 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let stage = notify::LongOperation::begin("opening the data and checking it", OPEN_LIMIT);
     let opened = {
         let (data, me, is_witness) = (data.clone(), identity.peer_id(), config.consensus.witness);
+        let leftovers = pinfold_cluster::LeftoverList::in_folder(folder.path());
         runtime::unblock(move || {
             let (log, state) = store::open(&data)?;
             let state: Arc<dyn StateStore> = Arc::new(state);
             scrub::before_start(&state)?;
-            let hands_over = witness_handover::is_due(&state, me, &data, is_witness)?;
+            let hands_over = witness_handover::is_due(&state, me, &data, &leftovers, is_witness)?;
             let log_end =
                 if is_witness && !hands_over { state.applied() } else { intents::restore(&log, &state, me)? };
             Ok((log, state, log_end, hands_over))
@@ -742,13 +743,16 @@ impl RunningPeer {
         // renaming a folder does not affect open files.
         let RunningPeer { _lock: lock, folder, .. } = self;
         let result: Result<()> = runtime::unblock(move || {
-            transfer::backup_if_changed(state.clone(), &backups, &data.join("last-export"))?;
-            if left {
-                leftovers::record(&folder, &state, &status);
-                leftovers::keep_vault(&folder, &data);
-                rotate::rotate(&data, keep)?;
+            let exported = transfer::backup_if_changed(state.clone(), &backups, &data.join("last-export"));
+            if !left {
+                return exported;
             }
-            Ok(())
+            if let Err(error) = &exported {
+                log::warn!(target: "service", "the pin list is kept only in the data that is moved aside: {error}");
+            }
+            leftovers::record(&folder, &state, &status);
+            leftovers::keep_vault(&folder, &data);
+            rotate::rotate(&data, keep.max(exported.is_err().into())).map(drop)
         })
         .await;
         drop(lock);

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::{durable, lookup};
-use pinfold_cluster::Cluster;
+use pinfold_cluster::{Cluster, LeftoverList};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::StateMachine;
 use std::path::{Path, PathBuf};
@@ -24,12 +24,13 @@ pub(super) fn is_due(
     state: &Arc<dyn StateStore>,
     me: PeerId,
     data: &Path,
+    leftovers: &LeftoverList,
     wants_witness: bool,
 ) -> Result<bool> {
     let done = data.join(DONE_FILE);
     if !lookup::exists(&done)? {
         return Ok(wants_witness
-            && state.count(Table::Local) > 0
+            && (state.count(Table::Local) > 0 || leftovers.exists()?)
             && StateMachine::open(state.clone())?
                 .members()
                 .iter()

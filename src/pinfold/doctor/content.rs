@@ -11,8 +11,6 @@ use std::time::Duration;
 
 /// How long the daemon may take to look at all pins and ask all members.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(40);
-/// A store is nearly full if less than its limit divided by this is free.
-const NEARLY_FULL_PART: u64 = 10;
 
 /// Asks the running daemon, and returns its answer.
 pub(super) fn check(
@@ -204,7 +202,7 @@ fn disk(board: &BoardScrub, at: &str) -> Option<Finding> {
 
 /// A store that is full, or soon will be.
 fn free_space(store: &MemberStore, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
-    if store.limit.saturating_sub(store.used) >= store.limit / NEARLY_FULL_PART && !store.is_full() {
+    if !store.is_nearly_full() && !store.is_full() {
         return None;
     }
     let key = match ipfs {
@@ -241,8 +239,8 @@ mod tests {
             let store = MemberStore { used: used << 20, limit: limit << 20, ..MemberStore::default() };
             free_space(&store, "pinfold", &IpfsSection::Embedded(EmbeddedSection::default())).map(|f| f.level)
         };
-        assert_eq!(level(90, 100), None);
-        assert_eq!(level(91, 100), Some(Severity::Warn));
+        assert_eq!(level(89, 100), None);
+        assert_eq!(level(90, 100), Some(Severity::Warn));
         assert_eq!(level(49, 50), Some(Severity::Fail), "no room for a block");
         assert_eq!(level(995, 1_000), Some(Severity::Fail));
         assert_eq!(level(2_000, 1_000), Some(Severity::Fail), "the limit was lowered");

@@ -196,7 +196,7 @@ fn consensus(
     if health["witness_has_key"] == true {
         findings.push(Finding::warn(
             "upgrade",
-            "a witness joined before this cluster ran 0.6, and can still read all content",
+            "a witness has held content or joined before this cluster ran 0.6, and can still read all content",
             own("change-secret"),
         ));
     }

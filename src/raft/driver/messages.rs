@@ -125,7 +125,7 @@ impl Driver {
                     // A follower cannot acknowledge entries that we do not have.
                     let append = kind == MessageType::MsgAppendResponse;
                     if append && !message.reject && message.index > last {
-                        return Ok(());
+                        return self.check_not_rolled_back(&message, last);
                     }
                 }
                 _ => (),
@@ -153,6 +153,23 @@ impl Driver {
                 Ok(())
             }
         }
+    }
+
+    /// A sole voter needs nobody's vote, so only a learner that is ahead of it shows that it has lost entries.
+    fn check_not_rolled_back(&self, acknowledgement: &Message, last: u64) -> Result<()> {
+        let has_other_voter = self
+            .members
+            .values()
+            .any(|member| member.role == RaftRole::Voter && member.raft_id != self.settings.raft_id);
+        let learner = self.members.get(&acknowledgement.from).filter(|_| self.leads() && !has_other_voter);
+        learner.map_or(Ok(()), |learner| {
+            Err(Error::corrupt(here(format!(
+                "{:?} has entry {} of the log, but the log of this peer, the only voter, ends at {last}: its data \
+                 directory was replaced by an older copy; run `pinfold state recover` on the board whose files you \
+                 want, and let the other join it",
+                learner.name, acknowledgement.index
+            ))))
+        })
     }
 
     pub(super) fn report_snapshot(&mut self, to: RaftId, verdict: Option<TransferOutcome>) {

@@ -16,6 +16,8 @@ pub struct BackupRotation {
     dir: PathBuf,
     /// Sorted.
     numbers: Vec<u64>,
+    /// Whether it has the other files of a `pinfold backup` too.
+    pub(super) has_manifests: bool,
 }
 
 impl BackupRotation {
@@ -23,13 +25,15 @@ impl BackupRotation {
     pub fn of(dir: &Path) -> Result<BackupRotation> {
         let doing = || format!("the backup folder {}", dir.display());
         pinfold_base::durable::make_folder(dir)?;
-        let mut numbers = Vec::new();
+        let (mut numbers, mut has_manifests) = (Vec::new(), false);
         for entry in std::fs::read_dir(dir).context(doing())? {
             let name = entry.context(doing())?.file_name();
             numbers.extend(name.to_str().and_then(BackupRotation::number_of));
+            has_manifests |=
+                name.to_str().is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(".json"));
         }
         numbers.sort_unstable();
-        Ok(BackupRotation { dir: dir.to_owned(), numbers })
+        Ok(BackupRotation { dir: dir.to_owned(), numbers, has_manifests })
     }
 
     pub fn newest(&self) -> Option<PathBuf> {
@@ -60,6 +64,17 @@ impl BackupRotation {
                 .context(format!("the backup folder {}", self.dir.display()))?;
         }
         Ok(newest)
+    }
+
+    /// Removes the oldest backups, but not the newest, until they take no more than `bytes`.
+    pub(super) fn shrink_to(&mut self, bytes: u64) -> Result<()> {
+        let size = |file: PathBuf| file.metadata().map_or(0, |file| file.len());
+        while self.numbers.len() > 1 && self.all().map(size).sum::<u64>() > bytes {
+            let oldest = self.numbers.remove(0);
+            std::fs::remove_file(self.file(oldest))
+                .context(format!("the backup folder {}", self.dir.display()))?;
+        }
+        Ok(())
     }
 
     pub fn name_of(number: u64) -> String {

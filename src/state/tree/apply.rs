@@ -6,7 +6,7 @@ use super::succession::Arrival;
 use super::{
     fits_at, is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent,
     LeaderNote, Lookup, Node, NodePath, Op, PlacedBy, PreviewTerms, RemovalOrigin, Retention, Viewer,
-    DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT,
+    DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT, STAGED,
 };
 use crate::codec::to_peer;
 use crate::family::CommandFamily as _;
@@ -40,6 +40,10 @@ pub(super) struct TreeEditor<'d> {
     pub(super) sizes: BTreeMap<EntryId, u64>,
     /// The lines whose marked version this command has replaced.
     pub(super) marked_lines: BTreeSet<EntryId>,
+    /// The same for private marks.
+    pub(super) private_lines: BTreeSet<EntryId>,
+    /// The entry that this command has last taken out of an upload.
+    pub(super) unstaged: Option<EntryId>,
     /// Whether the command comes from an append-only token.
     protects: bool,
     actor: Option<u64>,
@@ -78,6 +82,8 @@ impl<'d> TreeEditor<'d> {
             expired: BTreeSet::new(),
             sizes: BTreeMap::new(),
             marked_lines: BTreeSet::new(),
+            private_lines: BTreeSet::new(),
+            unstaged: None,
             protects: false,
             actor: None,
             replaced: BTreeMap::new(),
@@ -120,6 +126,11 @@ impl<'d> TreeEditor<'d> {
                 let arrival = Arrival::of_move(&path, line);
                 self.note_move(&path, line)?;
                 self.unmark_if_hidden(&path, folder)?;
+                self.restrict_versions(&path.node)?;
+                self.unstaged = Some(what.id).filter(|_| path.area() == STAGED);
+                if path.area() == ROOT && line != path.node.line && !self.replaced.contains_key(&line) {
+                    self.note_private_line(line)?;
+                }
                 let mut entry = self.detach(path)?.entry;
                 (entry.name, entry.line) = (name, line);
                 self.moved.insert(entry.id);
@@ -216,6 +227,9 @@ impl<'d> TreeEditor<'d> {
         }
         if replaced && path.area() == ROOT {
             self.replaced.insert(path.node.line, path.node.id);
+            self.note_private_mark(&path)?;
+        } else {
+            self.restrict_versions(&path.node)?;
         }
         let stay =
             if path.area() == ROOT { Retention::of(&path, self.protects) } else { path.node.terms.retention };
@@ -241,7 +255,7 @@ impl<'d> TreeEditor<'d> {
         node.entry.origin = Some(Box::new(origin));
         let id = node.id;
         self.attach(Node { folder: REMOVED, ..node }, false)?;
-        // The folder's own charge ends only when it returns, so this one may exceed the quota meanwhile.
+        // Its bytes have counted all along, so they cannot exceed the quota now.
         self.set(id, EntrySetting::Stay(stay))
     }
 
@@ -304,7 +318,9 @@ impl<'d> TreeEditor<'d> {
         let is_open = |path: &NodePath| match setting {
             // A restore also sets these on entries in Removed.
             EntrySetting::MinBoards(_) | EntrySetting::Keep(_) | EntrySetting::Dormant(_) => true,
-            EntrySetting::Remnant(_) | EntrySetting::Emptied(_) => path.node.folder == REMOVED,
+            EntrySetting::Remnant(_) | EntrySetting::Emptied(_) | EntrySetting::KeptFor(_) => {
+                path.node.folder == REMOVED
+            }
             EntrySetting::Stay(_) => {
                 path.node.folder == REMOVED && path.node.terms.retention.charge.is_none()
             }
@@ -325,8 +341,12 @@ impl<'d> TreeEditor<'d> {
             self.demote(&mut path)?;
             self.demote_above(&mut path)?;
         }
-        if let EntrySetting::Keep(keep) | EntrySetting::Stay(Retention { keep, .. }) = setting {
-            self.note_keep(&mut path, keep)?;
+        match setting {
+            EntrySetting::Keep(keep) | EntrySetting::Stay(Retention { keep, .. }) => {
+                self.note_keep(&mut path, keep)?
+            }
+            EntrySetting::KeptFor(keep) => self.note_keep(&mut path, Some(keep))?,
+            _ => {}
         }
         let charge = match setting {
             EntrySetting::Stay(stay) if self.txn.checks_claims()? => self.charge_restored(stay)?,
@@ -349,6 +369,9 @@ impl<'d> TreeEditor<'d> {
             (EntrySetting::MinBoards(count), _) => entry.terms.min_boards = count,
             (EntrySetting::Keep(keep), _) => entry.terms.keep = keep,
             (EntrySetting::Stay(stay), _) => entry.terms.retention = Retention { charge, ..stay },
+            (EntrySetting::KeptFor(keep), _) => {
+                entry.terms.retention.keep = old.terms.retention.keep.max(Some(keep))
+            }
             (EntrySetting::Link(terms), _) => entry.terms.link = Some(terms),
             (EntrySetting::Remnant(remnant), _) => entry.terms.remnant = Some(remnant),
             (EntrySetting::Dormant(dormant), _) => entry.terms.dormant = Some(dormant),
@@ -449,6 +472,7 @@ impl<'d> TreeEditor<'d> {
             self.restrict(&mut path)?;
             self.check_copies(&path)?;
             self.relink(&path, arrival)?;
+            self.inherit_private_mark(&path.node)?;
             if Viewer::Other.sees(path.node.access()) || !self.txn.speaks(version::ENDING_MARKS)? {
                 self.inherit_mark(&path.node)?;
                 self.inherit_offer(&path.node)?;
@@ -470,6 +494,7 @@ impl<'d> TreeEditor<'d> {
         self.index(&path.node, false)?;
         self.txn.put(Table::Meta, rows::entry(path.node.folder, &path.node.key), None)?;
         self.emit_event("removed", &path);
+        self.discharge_part(&mut path)?;
         self.count(&mut path, false, false)?;
         self.charge(path.node.terms.retention, false)?;
         path.node.entry.version = path.node.version.wrapping_add(1);

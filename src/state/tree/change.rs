@@ -220,6 +220,8 @@ pub enum EntrySetting {
     },
     /// A preview with its size, or none. Needs [`version::HIDDEN_CLAIMS`].
     CountedPreview(Option<(StoredCid, u32)>),
+    /// Raises the seconds that an item stays in Removed. Needs [`version::PRIVATE_SUCCESSORS`].
+    KeptFor(u64),
 }
 
 /// A change to the visible tree.
@@ -327,6 +329,7 @@ impl Op {
             Op::Mirror(_) => version::MIRRORS,
             Op::UnmarkContent { .. } | Op::NoDeletedFiles { .. } => version::ENDING_MARKS,
             Op::DeletedFiles(_) => version::RESTORED_DELETIONS,
+            Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES
             }

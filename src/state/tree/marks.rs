@@ -1,7 +1,7 @@
 //! What changes of the tree do to the public marks of entries, from cluster version 11 on.
 
 use super::apply::TreeEditor;
-use super::{EntryId, Lookup as _, Node, NodePath, Viewer, ROOT};
+use super::{opens_wider, EntryId, Lookup as _, Node, NodePath, Viewer, ROOT};
 use crate::claims::Claims;
 use crate::public::PublicSettings;
 use crate::transaction::ApplyResult;
@@ -84,6 +84,9 @@ impl TreeEditor<'_> {
     ) -> ApplyResult<()> {
         if Viewer::Other.sees(folder.access()) && !Viewer::Other.sees(access) && self.txn.checks_claims()? {
             self.unmark(folder)?;
+        } else if opens_wider(access, folder.access()) && self.txn.speaks(version::PRIVATE_SUCCESSORS)? {
+            // Whoever loses access may be the one who carries its disk.
+            self.end_offers(folder)?;
         }
         Ok(())
     }

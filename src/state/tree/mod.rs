@@ -20,6 +20,7 @@
 //! | `preview` | how previews count towards a quota |
 //! | `restore` | the claims of restores |
 //! | `marks` | what removals and moves do to public marks |
+//! | `private_successors` | how private marks and restrictions outlast a replacement |
 //! | `mirrors` | sources and mirrors |
 //! | `link` | the terms of share links |
 //! | `succession` | whether an entry continues another |
@@ -61,6 +62,7 @@ pub mod mirrors;
 mod model;
 mod moves;
 mod preview;
+mod private_successors;
 mod read;
 mod readers;
 mod release;
@@ -94,7 +96,7 @@ pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
 pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
-pub use readers::{narrowed, opens_wider};
+pub use readers::{narrowed, opens_wider, returning_access};
 pub use restore::{
     content_fingerprint, RestoreClaim, RestoreId, RestoreLookup, RestoreStep, UnfinishedRestore,
     FIRST_IMPORT_ID, MAX_HIDDEN,

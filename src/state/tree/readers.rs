@@ -1,6 +1,7 @@
 //! Comparing and intersecting folder permissions.
 
-use super::{Lookup, RemovalOrigin, Viewer, ROOT};
+use super::{Lookup, Node, RemovalOrigin, Viewer, ROOT};
+use crate::version::PRIVATE_SUCCESSORS;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::types::{AccessLevel, FolderAccess};
@@ -22,18 +23,18 @@ pub fn opens_wider(from: Option<&FolderAccess>, to: Option<&FolderAccess>) -> bo
 const MAX_ORIGINS: usize = 256;
 
 /// See [`Lookup::folder_access`]. A removed folder goes by the folder that it came from, and an earlier version
-/// of a top-level folder by the folder that has its name.
+/// of a top-level folder by the folder that has its name. So does whatever came from a folder that is gone.
 pub(super) fn folder_access(
     tree: &(impl Lookup + ?Sized),
     origin: &RemovalOrigin,
 ) -> Result<Option<FolderAccess>> {
     let (mut origin, mut access, mut is_first) = (origin.clone(), origin.access.clone(), true);
     for _ in 0..MAX_ORIGINS {
-        if origin.folder == ROOT && origin.replaced {
-            let successor = Name::new(&origin.path).map_or(Ok(None), |name| tree.child(ROOT, &name.key))?;
-            return Ok(narrowed(access, successor.as_ref().and_then(|folder| folder.access())));
+        let folder = tree.path_to(origin.folder)?;
+        if origin.folder == ROOT && origin.replaced || folder.is_none() && tree.speaks(PRIVATE_SUCCESSORS)? {
+            return Ok(narrowed(access, access_by_name(tree, &origin)?.as_ref()));
         }
-        let Some(folder) = tree.path_to(origin.folder)? else { break };
+        let Some(folder) = folder else { break };
         let later = folder.top().and_then(|top| top.origin.as_deref());
         let now = match later {
             Some(later) => later.access.as_ref(),
@@ -45,6 +46,27 @@ pub(super) fn folder_access(
         origin = later.clone();
     }
     Ok(access)
+}
+
+/// The permissions of the top-level folder that has the first name of an origin's path now.
+fn access_by_name(tree: &(impl Lookup + ?Sized), origin: &RemovalOrigin) -> Result<Option<FolderAccess>> {
+    let name = Name::new(origin.path.split('/').next().unwrap_or_default());
+    Ok(name.map_or(Ok(None), |name| tree.child(ROOT, &name.key))?.and_then(|top| top.access().cloned()))
+}
+
+/// The permissions that a folder has when it is put at the top level. An earlier version of a top-level folder gets
+/// any restriction that was added since.
+pub fn returning_access(tree: &impl Lookup, folder: &Node) -> Result<Option<FolderAccess>> {
+    let own = folder.own_access().cloned();
+    let origin = folder.origin.as_ref().filter(|origin| origin.folder == ROOT && origin.replaced);
+    let Some(origin) = origin.filter(|_| folder.is_folder()) else { return Ok(own) };
+    let (own, now) = (narrowed(own, origin.access.as_ref()), access_by_name(tree, origin)?);
+    let keeps_owner =
+        |own: &FolderAccess| own.owner.is_none() || Some(&own.owner) == now.as_ref().map(|now| &now.owner);
+    if now.is_some() && !opens_wider(own.as_ref(), now.as_ref()) && own.as_ref().is_none_or(keeps_owner) {
+        return Ok(now);
+    }
+    Ok(narrowed(own, now.as_ref()))
 }
 
 /// The intersection of two permissions, with the owner of `then`.

@@ -4,9 +4,10 @@
 //! later.
 
 use super::apply::TreeEditor;
-use super::{EntryId, Lookup as _, NodePath};
+use super::{EntryId, Lookup as _, NodePath, REMOVED};
 use crate::roster::Author;
 use crate::transaction::ApplyResult;
+use crate::version;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -60,6 +61,20 @@ impl TreeEditor<'_> {
         let apply = if is_attached { u64::saturating_add } else { u64::saturating_sub };
         folder.entry.terms.history = apply(folder.terms.history, bytes);
         Ok(self.write(&folder)?)
+    }
+
+    /// Takes an entry that leaves a removed folder out of that folder's charge. The caller writes the ancestors.
+    pub(super) fn discharge_part(&mut self, path: &mut NodePath) -> ApplyResult<()> {
+        let part = path.node.size.saturating_add(path.node.terms.preview.bytes);
+        let is_removed = path.area() == REMOVED;
+        let Some(item) = path.above.get_mut(1).filter(|_| is_removed) else { return Ok(()) };
+        let Some((folder, bytes)) = &mut item.entry.terms.retention.charge else { return Ok(()) };
+        if !self.txn.speaks(version::PRIVATE_SUCCESSORS)? {
+            return Ok(());
+        }
+        let part = part.min(*bytes);
+        *bytes -= part;
+        self.charge(Retention { charge: Some((*folder, part)), ..Retention::default() }, false)
     }
 
     /// Counts what a restore has put into Removed in the history of its folder, even beyond the quota.

@@ -1,6 +1,9 @@
 //! A restriction reaches what was removed, replaced or shared before it.
 
+use crate::support::cluster::Peer;
+use crate::support::files::becomes;
 use crate::support::logins::{opened, Login};
+use pinfold_base::clock::Timestamp;
 
 #[test]
 fn nothing_that_came_from_a_restricted_folder_shows_in_removed() {
@@ -82,4 +85,87 @@ fn another_folder_of_the_same_name_shows_its_owner_no_link() {
         board.does(&Vec::from_iter(command.split(' ')));
     }
     assert_eq!(ann.json(board, "GET /links", ""), serde_json::json!([]));
+}
+
+/// The top-level names that a user sees, without private folders.
+fn seen_by(user: &Login, board: &Peer) -> Vec<String> {
+    let listing = user.json(board, "GET /files/", "");
+    let names = listing["entries"].as_array().unwrap().iter().map(|entry| entry["name"].as_str().unwrap());
+    names.filter(|name| !["ann", "bob"].contains(name)).map(str::to_owned).collect()
+}
+
+#[test]
+fn an_earlier_version_of_a_folder_returns_with_its_later_restriction() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [ann, bob] = ["ann", "bob"].map(|name| board.add_user(name, &["--role=member"]));
+    for (name, restored) in [("A", "A"), ("B", "B/pay"), ("C", "")] {
+        let add = |text| board.does(&["add", "--replace", name, &cluster.local(name, &[("pay", text)])]);
+        add("one");
+        let then = Timestamp::now();
+        add("two");
+        board.runs(&format!("access {name} --read=ann; keep {name} 1h; quota {name} 1kB"));
+        match restored {
+            "" => assert_eq!(board.request("POST", &format!("/rewind/?to={then}")).unwrap().0, 200),
+            path => board.runs(&format!("removed --restore {path}")),
+        }
+        assert_eq!(seen_by(&bob, board), [""; 0], "{name}");
+    }
+    assert_eq!(seen_by(&ann, board), ["A", "A (2)", "B", "C"]);
+    assert_eq!(["A (2)/pay", "B/pay (2)", "C/pay"].map(|path| board.does(&["cat", path])), ["one"; 3]);
+    let stat = board.json("GET", "/files/C?format=stat");
+    assert_eq!([&stat["keep"], &stat["quota"]], [3_600, 1_000]);
+    board.refuses(&["add", "--replace=C", &format!("{}/pay", cluster.local("C", &[]))], "everyone would see");
+}
+
+#[test]
+fn a_restriction_reaches_what_came_from_a_subfolder_that_is_gone() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [ann, bob] = ["ann", "bob"].map(|name| board.add_user(name, &["--role=member"]));
+    board.runs("mkdir -p R/sub");
+    let [_, newer] = ["one", "two"].map(|text| board.put("R/sub/pay", text));
+    board.runs("access R --write=ann; rm R/sub; removed --forget R/sub");
+    // The folder's entries are deleted in the background, and with them the pin of the newer version.
+    becomes(false, || board.pinned_cids().contains(&newer));
+    let listed = |user: &Login| user.json(board, "GET /removed", "")["results"].as_array().unwrap().len();
+    assert_eq!([listed(&ann), listed(&bob)], [1, 0]);
+    board.runs("removed --restore R/sub/pay");
+    assert_eq!(seen_by(&bob, board), [""; 0]);
+}
+
+#[test]
+fn a_nested_folder_that_is_restored_in_parts_keeps_its_dormant_restriction() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [_, bob] = ["ann", "bob"].map(|name| board.add_user(name, &["--role=member"]));
+    board.runs("mkdir T ann/Old");
+    for name in ["T/a", "T/b"] {
+        board.put(name, name);
+    }
+    board.runs("access T --owner=ann; mv T ann/Old; rm ann/Old");
+    board.runs("removed --restore ann/Old/T/a; removed --restore ann/Old; mv ann/Old/T /");
+    assert_eq!(board.names("T"), ["a", "b"]);
+    assert_eq!(seen_by(&bob, board), [""; 0]);
+}
+
+#[test]
+fn a_restriction_outlasts_renaming_removing_and_replacing_its_folder() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [_, bob] = ["ann", "bob"].map(|name| board.add_user(name, &["--role=member"]));
+    for (name, change) in [("A", "mv A Z"), ("B", "rm B")] {
+        let add = |text| board.does(&["add", "--replace", name, &cluster.local(name, &[("pay", text)])]);
+        add("one");
+        let then = Timestamp::now();
+        add("two");
+        board.runs(&format!("access {name} --read=ann; {change}"));
+        assert_eq!(bob.json(board, "GET /removed", "")["count"], 0, "{change}");
+        board.json("POST", &format!("/rewind/?to={then}"));
+        assert_eq!(board.read(&format!("{name}/pay")), "one");
+    }
+    board.runs("mv A ann");
+    board.does(&["add", "--into=ann", "--replace=A", &cluster.local("A", &[("pay", "three")])]);
+    board.runs("mv ann/A /");
+    assert_eq!(seen_by(&bob, board), [""; 0]);
 }

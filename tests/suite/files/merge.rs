@@ -221,3 +221,23 @@ fn a_subfolder_that_is_sent_again_unchanged_keeps_its_cid() {
     peer.ctl(&["pin", "rm", &whole]);
     assert_eq!(peer.read("mm/same/deep/a"), "1");
 }
+
+#[test]
+#[ignore = "slow: waits for the holder"]
+fn a_merge_waits_for_the_copies_of_the_files_that_it_did_not_send() {
+    let mut cluster = Cluster::with(2, |n, config| {
+        config["ipfs_connector"]["embedded"]["storage_max"] = json!(["1GB", "10MB"][n]);
+    });
+    let (peer, local) = (&cluster.peers[0], cluster.local("films", &[("note", "one")]));
+    fs::write(format!("{local}/film"), crate::support::recovery::noise(1, 12_000_000)).unwrap();
+    peer.does(&["add", &local]);
+    cluster.local("films", &[("note", "two")]);
+    peer.refuses(
+        &["add", "--merge", "--replace=films", "--wait", "--wait-timeout=3s", &local],
+        "on 1 of 2 boards",
+    );
+    peer.runs("peers vote p1 off");
+    peer.wait_voters(1);
+    cluster.peers[1].stop();
+    cluster.peers[0].does(&["add", "--merge", "--replace=films", "--wait", "--wait-timeout=20s", &local]);
+}

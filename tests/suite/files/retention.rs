@@ -297,6 +297,60 @@ fn each_folder_keeps_what_was_removed_for_its_own_time() {
 }
 
 #[test]
+fn a_raised_retention_time_outlasts_a_move_of_the_folder() {
+    let Some((cluster, clock)) = watchful(1, |_| "1GB") else { return };
+    let peer = &cluster.peers[0];
+    peer.runs("mkdir -p papers/tax");
+    peer.put("papers/tax/2025", "a return");
+    peer.runs("rm papers/tax/2025; keep papers 52w");
+    until_looked_at(peer);
+    peer.runs("mv papers/tax /; keep papers inherit");
+    clock.pass(31 * DAY);
+    until_looked_at(peer);
+    assert!(removed(peer).contains(&"papers/tax/2025".to_owned()));
+    peer.runs("keep tax 1h");
+    peer.put("tax/2026", "another");
+    peer.runs("rm tax/2026; keep tax inherit");
+    clock.pass(DAY);
+    until_looked_at(peer);
+    assert!(removed(peer).contains(&"tax/2026".to_owned()));
+}
+
+#[test]
+fn the_longest_retention_time_of_any_board_applies() {
+    let cluster = Cluster::with(2, |n, config| {
+        config["cluster"]["state_sync_interval"] = json!("200ms");
+        config["cluster"]["versions_kept"] = json!(0);
+        config["cluster"]["versions_kept_for"] = json!(["0s", "8760h"][n]);
+    });
+    let peer = &cluster.peers[0];
+    peer.runs("peers vote p1 off");
+    peer.wait_voters(1);
+    peer.wait_candidates(2);
+    peer.put("note", "a note");
+    cluster.peers[1].runs("rm note");
+    until_looked_at(peer);
+    assert_eq!(removed(peer), ["note"]);
+}
+
+#[test]
+fn what_is_restored_out_of_a_removed_folder_counts_once() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let laptop = support::logins::Login::named(peer, &["laptop", "--folder", "b", "--append-only"]);
+    peer.runs("quota b 10B; mkdir b/repo");
+    for name in ["one", "two"] {
+        peer.put(&format!("b/repo/{name}"), "four");
+    }
+    assert_eq!(laptop.dav(peer, "DELETE b/repo", &[], "").status, 204);
+    let history = || peer.json("GET", "/files/b?format=stat")["history"].take();
+    peer.runs("removed --restore b/repo/one");
+    assert_eq!(history(), 4);
+    peer.runs("removed --restore b/repo");
+    assert_eq!((peer.names("b/repo").len(), history()), (2, Value::Null));
+}
+
+#[test]
 fn what_an_append_only_token_replaces_stays_whatever_versions_are_kept() {
     let Some((cluster, clock)) = watchful(1, |_| "1GB") else { return };
     let peer = &cluster.peers[0];

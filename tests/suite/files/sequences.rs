@@ -9,6 +9,7 @@ mod disasters;
 mod driver;
 mod household;
 mod promises;
+mod revocations;
 mod steps;
 
 use crate::support::dice::Dice;

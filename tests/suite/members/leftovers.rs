@@ -216,6 +216,12 @@ fn a_file_that_was_restored_meanwhile_is_a_leftover_and_keeps_its_board_a_member
     assert_eq!(std::fs::read(home.folder.join("raft.old.0/vault.json")).unwrap(), vault);
     far.wait_voters(2);
     far.refuses(&["peers", "rm", "p0"], "the only copies of leftovers");
+    assert!(far.does(&["drain", "p0"]).contains("the only copies of leftovers"));
+    home.stop();
+    let unreadable = home.folder.join("leftovers.ndjson");
+    std::fs::remove_file(&unreadable).and_then(|()| std::fs::create_dir(&unreadable)).unwrap();
+    home.start(&["daemon"]);
+    far.refuses(&["peers", "rm", "p0"], "has not checked its leftovers");
 }
 
 #[test]
@@ -246,4 +252,26 @@ fn a_recovery_does_not_let_a_removed_board_back_in() {
     removed.spawn(&["daemon"]);
     removed.wait_end();
     assert!(removed.folder.join("removed").exists(), "{}", removed.log());
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_sole_voter_that_is_put_back_from_an_older_copy_stops() {
+    let mut cluster = Cluster::with(2, board_config);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    home.does(&["peers", "vote", "p1", "off"]);
+    home.wait_voters(1);
+    home.stop();
+    let (data, image) = (home.folder.join("raft"), home.folder.join("image"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
+    home.start(&["daemon"]);
+    let names = ["a", "b", "c", "d"];
+    names.iter().for_each(|name| drop(store(home, name, 2)));
+    home.stop();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&image, &data)).unwrap();
+    home.spawn(&["daemon"]);
+    assert!(!home.wait_end().0.success() && home.log().contains("older copy"), "{}", home.log());
+    far.continue_alone();
+    home.rejoin(far);
+    becomes(names, || home.names(""));
 }

@@ -189,6 +189,15 @@ fn an_upload_waits_for_another_zone_if_the_folder_demands_it() {
 }
 
 #[test]
+fn an_upload_does_not_depend_on_a_drained_board_alone() {
+    let cluster = two_houses(1, &["--no-vote"]);
+    let [home, far] = &cluster.peers[..] else { panic!("two peers") };
+    home.runs("mkdir deeds; copies deeds all; peers limit 8Mbit; drain p0");
+    home.put("deeds/house", content(1));
+    assert!(bitswap(far, "DataReceived") >= 1_000_000);
+}
+
+#[test]
 #[ignore = "slow: long waits"]
 fn content_crosses_once_after_the_upload_and_within_the_limit() {
     let cluster = two_houses(2, &[]);

@@ -268,6 +268,28 @@ fn a_full_disk_serves_both_directions_and_three_boards_keep_their_copies() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn sticks_with_fat32_and_exfat_carry_more_than_they_hold() {
+    // The FUSE driver for FAT32 neither reports nor obeys the size of its disk.
+    for (format, size, limit) in [("vfat", 40, "--max-size=1MB"), ("exfat", 8, "--max-size=1GB")] {
+        let sites = Sites::new(&[("log: May?", "one")]);
+        let ((harbour, boat), stick) = (sites.boards(), sites.harbour.local("small", &[]));
+        let Some(disk) = crate::support::disk::SmallDisk::stick(stick.as_ref(), format, size) else { return };
+        disk.fill_to(2 << 20);
+        harbour.put("Charts/film", noise(1, 1_400_000));
+        let trip = || {
+            let written = harbour.sync_with(&["--assign=Charts", limit, &stick]);
+            assert!(!written.contains("failed"), "{format}: {written}");
+            boat.sync(&stick)
+        };
+        assert_eq!([trip(), trip()], ["incomplete", "updated"], "{format}");
+        harbour.put("Charts/log", "two");
+        assert_eq!(trip(), "updated", "{format}");
+        sites.assert_equal();
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn a_mirror_that_is_larger_than_any_board_is_spread_over_them() {
     let boat =
         Cluster::with(3, |_, config| config["ipfs_connector"]["embedded"]["storage_max"] = "20MB".into());

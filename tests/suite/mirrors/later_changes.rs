@@ -3,7 +3,7 @@
 use crate::support::cluster::{ok, Cluster};
 use crate::support::damage::overwrite;
 use crate::support::files::becomes;
-use crate::support::logins::opened;
+use crate::support::logins::{opened, Login};
 use crate::support::mirrors::Sites;
 use crate::support::wait_for;
 use std::time::Duration;
@@ -42,6 +42,20 @@ fn a_link_follows_new_versions_but_neither_a_moved_file_nor_another_source() {
     assert_eq!((file().0, folder().0 < 400), (404, true));
     boat.does(&["mirror", "set", "--name", OTHER_NAME, "Charts"]);
     assert_eq!(folder().0, 404);
+}
+
+#[test]
+fn another_source_ends_a_link_whose_creator_cannot_read_the_mirror_just_then() {
+    let sites = Sites::of(Cluster::of(1), opened(), &[("notice", "one")]);
+    let boat = sites.boards().1;
+    let [ann, _] = ["ann", "bob"].map(|name| boat.add_user(name, &[]));
+    sites.trip();
+    let link = ann.json(boat, "POST /links?file=Charts/notice&follow=true", "");
+    let status = || Login::remote().status(boat.rest(), &format!("GET {}", link["path"].as_str().unwrap()));
+    assert_eq!(status(), 200);
+    boat.runs(&format!("access Charts --write=bob; mirror set --name {OTHER_NAME} Charts"));
+    boat.runs("access Charts --write=ann");
+    assert_eq!(status(), 404);
 }
 
 #[test]
@@ -145,4 +159,28 @@ fn a_mirror_that_is_too_old_sends_an_alert() {
     });
     boat.peers[0].does(&["mirror", "add", "Charts", "--name", OTHER_NAME, "--limit=1MB", "--max-age=1s"]);
     becomes(true, || std::fs::read_to_string(&heard).is_ok_and(|text| text.contains("brought up to date")));
+    boat.peers[0].runs("mirror add Tides --limit=1MB --max-age=1s --name k51qzi5uqu5dgutdk6i1ynyzgkqngpha5xpgia3a5qqp4jsh0u4csozksxel2r");
+    becomes(true, || std::fs::read_to_string(&heard).is_ok_and(|text| text.contains("Tides")));
+}
+
+#[test]
+fn an_offer_ends_when_a_user_loses_access_to_its_folder() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let _ = ["ann", "bob"].map(|name| board.add_user(name, &[]));
+    let offered = || board.json("GET", "/mirrors")["sources"][0]["offered"].take();
+    board.runs("mkdir Pay; access Pay --write=bob; mirror offer Pay; access Pay --write=ann");
+    assert_eq!(offered(), true);
+    board.runs("access Pay --remove=bob");
+    assert_eq!(offered(), false);
+}
+
+#[test]
+fn a_folder_that_becomes_a_mirror_loses_its_mark_and_its_links() {
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.runs("mkdir Charts; public Charts; share --follow Charts");
+    board.runs(&format!("mirror add Charts --limit=1MB --name {OTHER_NAME}"));
+    assert_eq!(board.mirror()["marked"], false);
+    assert_eq!(board.json("GET", "/links"), serde_json::json!([]));
 }

@@ -47,6 +47,30 @@ fn publish_site(home: &Cluster) -> String {
 }
 
 #[test]
+fn whatever_replaces_a_private_file_is_private() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    let folder = |text| home.local("diary", &[("page", text), ("cover", "cover")]);
+    for cid in
+        [board.put("written", "one"), board.put("saved", "two"), board.does(&["add", "-Q", &folder("3")])]
+    {
+        board.does(&["private", &cid]);
+    }
+    board.runs("public --all");
+    board.put("written", "");
+    board.put("written", "four");
+    assert_eq!(board.dav("DELETE written", &[], "").status, 204);
+    let written = board.put("written", "four again");
+    let saved = board.put("saved.tmp", "five");
+    assert_eq!(board.dav("MOVE saved.tmp", &[("Destination", "/dav/saved")], "").status, 204);
+    board.does(&["add", "--merge", "--replace=diary", &folder("six")]);
+    let status = |cid: &String| get(board, &format!("/ipfs/{cid}?format=raw")).status;
+    let open = board.put("open", "seven");
+    becomes([200; 2], || [&open, &board.put("blank", "")].map(status));
+    becomes([404; 3], || [&written, &saved, &board.does(&["ls", "--cid", "diary/page"])].map(status));
+}
+
+#[test]
 fn private_content_looks_like_unknown_content_and_a_withdrawal_ends_the_service() {
     let home = home(&json!({}));
     let (board, site) = (&home.peers[0], publish_site(&home));

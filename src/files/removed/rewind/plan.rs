@@ -145,6 +145,18 @@ fn resetting(entry: &Entry, then: &OwnSettings, is_top: bool) -> Vec<Op> {
     settings.into_iter().flatten().map(|setting| Op::Set(entry.id, setting)).collect()
 }
 
+/// The settings of an entry that returns, with those that its successor has been given since.
+fn with_later_settings(place: &PastPlace, successor: Option<Node>) -> OwnSettings {
+    let mut own = OwnSettings::of(&place.node);
+    if !place.node.origin.as_ref().is_some_and(|origin| origin.replaced) || !place.node.is_folder() {
+        return own;
+    }
+    if let Some(now) = successor.filter(|now| now.line == place.node.line).map(|now| OwnSettings::of(&now)) {
+        (own.keep, own.quota) = (now.keep.or(own.keep), now.quota.or(own.quota));
+    }
+    OwnSettings { access: place.access.clone(), ..own }
+}
+
 /// The operation that frees an entry's name. A private folder is only renamed, because the leader would take
 /// it out of Removed between two commits.
 fn parking(node: &Node) -> Result<Op> {
@@ -375,13 +387,16 @@ impl RewindPlanner<'_> {
         let (node, Some(trip)) = (&place.node, &place.return_trip) else { return Ok(()) };
         let path = joined(&folder.path, &name.text);
         let version = node.version.wrapping_add(u64::from(self.parked.remove(&node.id).is_some()));
+        let successor = replacing.removed_id().map_or(Ok(None), |id| self.files.tree.node(id))?;
         let mut ops = replacing.ops;
         ops.push(Op::moving(
             &Entry { version, line: trip.former.line, ..(*node.entry).clone() },
             folder.id,
             name,
         ));
-        ops.extend(trip.former.settings.iter().flat_map(|then| resetting(node, then, folder.id == ROOT)));
+        let settings = trip.former.settings.as_deref().cloned();
+        let settings = settings.unwrap_or_else(|| with_later_settings(place, successor));
+        ops.extend(resetting(node, &settings, folder.id == ROOT));
         ops.extend(self.timeline.old_attributes(node, place.mask)?);
         let charged =
             node.terms.retention.charge.filter(|(top, _)| *top == place.top).map_or(0, |(_, bytes)| bytes);

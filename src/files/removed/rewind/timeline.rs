@@ -10,8 +10,8 @@ use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath};
 use pinfold_base::sorting::SharedSort as _;
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{
-    fits_at, opens_wider, EntryId, EntrySetting, FormerPlace, Lookup as _, Node, NodePath, Op, RemovalOrigin,
-    Viewer, REMOVED, ROOT,
+    fits_at, opens_wider, returning_access, EntryId, EntrySetting, FormerPlace, Lookup as _, Node, NodePath,
+    Op, RemovalOrigin, Viewer, REMOVED, ROOT,
 };
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -37,7 +37,7 @@ pub(super) struct PastPlace {
     /// The top-level folder of this place, which may be the node itself.
     pub(super) top: EntryId,
     pub(super) return_trip: Option<Box<ReturnTrip>>,
-    access: Option<FolderAccess>,
+    pub(super) access: Option<FolderAccess>,
     keep: Option<u64>,
     depth: usize,
     /// Whether the node is part of a remnant that has not been restored.
@@ -401,8 +401,11 @@ impl<'f> Timeline<'f> {
         let has_remnant = candidates.iter().any(|(_, mask)| *mask != 0);
         for (node_path, mask) in candidates.iter().filter(|(_, mask)| is_displaced || *mask == folder.mask) {
             let is_top = folder.node.id == ROOT;
-            let own = former.settings.as_ref().map_or(node_path.node.own_access(), |own| own.access.as_ref());
-            let access = if is_top { own.cloned() } else { folder.access.clone() };
+            let access = match &former.settings {
+                _ if !is_top => folder.access.clone(),
+                Some(own) => own.access.clone(),
+                None => returning_access(&self.files.tree, &node_path.node)?,
+            };
             // Skip silently, so that nothing is revealed about a folder that the caller may not change.
             if self.files.principal.right(access.as_ref()) < AccessLevel::Write
                 || self.files.is_mirrored(node_path)?

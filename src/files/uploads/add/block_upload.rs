@@ -142,7 +142,11 @@ impl FileService {
             spares = allocator::rank(&free, &held);
         }
         let domain = self.metrics.domains();
-        let board = |peer: &PeerId| Board { peer: *peer, domain: domain(peer) };
+        let board = |peer: &PeerId| Board {
+            peer: *peer,
+            domain: domain(peer),
+            is_drained: self.placement.is_drained(peer),
+        };
         needs.check(&holders.iter().chain(&spares).map(board).collect::<Vec<_>>())?;
         let spare = |board: Board| -> SpareHolder {
             let service = self.clone();

@@ -6,7 +6,7 @@
 //! it; if there is no replacement, fewer holders suffice. Memory is bounded by [`BATCH_BYTES`] ×
 //! [`BATCHES_AHEAD`] per holder.
 //!
-//! Boards in other zones take part only if none in this zone can, or if the folder demands more than there
+//! Boards in other zones take part only if none in this zone can or all of those are drained, or if the folder demands more than there
 //! are.
 
 use super::holder::HolderGuard;
@@ -50,6 +50,8 @@ pub(super) type AcceptSignal = async_channel::Sender<()>;
 pub(super) struct Board {
     pub(super) peer: PeerId,
     pub(super) domain: FailureDomain,
+    /// It may be removed at any moment, so an upload must not depend on it alone.
+    pub(super) is_drained: bool,
 }
 
 /// The sending side of one holder. Its task stores the batches and returns a guard that protects them until
@@ -117,6 +119,10 @@ fn machines(boards: &[Board]) -> usize {
     domain::machines(boards.iter().map(|board| board.domain))
 }
 
+fn any_stays(boards: &[Board]) -> bool {
+    boards.iter().any(|board| !board.is_drained)
+}
+
 impl AckPolicy {
     fn boards(self) -> usize {
         self.wanted.clamp(1, ACK_BOARDS).max(self.min)
@@ -125,7 +131,9 @@ impl AckPolicy {
     /// Whether the boards in `done` satisfy the policy, as far as the boards in `all` can.
     fn is_met(self, done: &[Board], all: &[Board]) -> bool {
         let needed = if self.all { all.len() } else { self.boards() };
-        done.len() >= needed.min(all.len()) && machines(done) >= needed.min(machines(all))
+        done.len() >= needed.min(all.len())
+            && machines(done) >= needed.min(machines(all))
+            && (any_stays(done) || !any_stays(all))
     }
 
     /// Fails if these boards are on fewer than `min` machines.
@@ -247,7 +255,9 @@ impl BlockFanout {
             while !needs.is_met(&ready, &all) {
                 // An upload that cannot do without a holder waits for as long as that takes.
                 let can_do_without = machines(&ready) >= needs.min || spares.len() + far.len() > 0;
-                let is_optional = !ready.is_empty() && !needs.all && can_do_without;
+                let is_optional = (any_stays(&ready) || !ready.is_empty() && !any_stays(&all))
+                    && !needs.all
+                    && can_do_without;
                 let limit =
                     if is_optional { until.saturating_duration_since(Instant::now()) } else { STORE_TIMEOUT };
                 match runtime::timeout(limit, "a holder", async { Ok(answers.next().await) }).await {
@@ -270,8 +280,9 @@ impl BlockFanout {
                     self.lose(holder.board, Error::timeout("it did not answer in time"));
                 }
             }
-            let is_enough = ready.len() >= needs.boards() && machines(&ready) >= needs.min;
-            let needs_far = ready.is_empty() || machines(&ready) < needs.min;
+            let is_enough =
+                ready.len() >= needs.boards() && machines(&ready) >= needs.min && any_stays(&ready);
+            let needs_far = !any_stays(&ready) || machines(&ready) < needs.min;
             let holder = if let Some(spare) = spares.next().filter(|_| !is_enough) {
                 spare()
             } else if let Some(start) = far.next().filter(|_| needs_far) {
@@ -424,7 +435,7 @@ mod tests {
 
     fn holder(machine: u64, accepts_after: Duration) -> Holder {
         Holder::start(
-            Board { peer: PeerId::random(), domain: FailureDomain { zone: 0, machine } },
+            Board { peer: PeerId::random(), domain: FailureDomain { zone: 0, machine }, is_drained: false },
             move |_, accept| async move {
                 runtime::sleep(accepts_after).await;
                 let _ = accept.send(()).await;

@@ -25,7 +25,11 @@ fn fanout(holders: Vec<Holder>) -> BlockFanout {
 /// A board on a machine of its own.
 fn board() -> Board {
     let machine = pinfold_base::random::id().expect("an id");
-    Board { peer: PeerId::random(), domain: pinfold_allocator::domain::FailureDomain { zone: 0, machine } }
+    Board {
+        peer: PeerId::random(),
+        domain: pinfold_allocator::domain::FailureDomain { zone: 0, machine },
+        is_drained: false,
+    }
 }
 
 fn stores_on(board: Board, node: &ScriptedNode) -> Holder {

@@ -44,7 +44,7 @@ impl Shared {
         match self.config.storage_max.filter(|max| used.saturating_add(needed) > *max) {
             Some(max) => Err(Error::full(format!(
                 "the IPFS store is full: {used} of {max} bytes (storage_max) are used, and {needed} more are needed; \
-                 unpin something and collect garbage, or raise storage_max"
+                 delete files for good or unpin something, and collect garbage, or raise storage_max"
             ))),
             None => Ok(()),
         }

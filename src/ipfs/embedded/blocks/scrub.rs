@@ -5,19 +5,30 @@ use super::env::lmdb;
 use super::listing::Listing;
 use super::second_opinion::{disk_answers, RETRY_INTERVAL};
 use super::segment::take_bytes;
+use super::writer::WriterOp;
 use super::{BlockStore, Entry};
 use crate::embedded::Pace;
 use crate::unixfs::hash;
 use crate::unixfs::hash::RAW;
+use bytes::Bytes;
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use std::time::{Duration, Instant};
 
 /// Bytes of one step, which a card reads in about a tenth of a second.
 const STEP: u64 = 2 << 20;
 const HASHED_TOGETHER: usize = 32;
+
+#[derive(Default)]
+struct ScrubFindings {
+    /// The entries whose blocks could not be read intact.
+    suspects: Vec<Entry>,
+    /// Intact blocks that a rebuild of the index would not find.
+    bad_headers: Vec<(Entry, Bytes)>,
+}
 
 impl BlockStore {
     /// Verifies the block file that follows `previous`, and lists its damaged blocks as lost. Returns its
@@ -35,8 +46,10 @@ impl BlockStore {
         while let Some(mut entries) = batches.try_next().await? {
             while !entries.is_empty() {
                 let (store, step, began) = (self.clone(), take_bytes(&mut entries, STEP), Instant::now());
-                let suspects = runtime::unblock(move || store.scrub_entries(number, &step)).await?;
+                let ScrubFindings { suspects, bad_headers } =
+                    runtime::unblock(move || store.scrub_entries(number, &step)).await?;
                 pace.rest_after(began).await;
+                self.write_again(bad_headers).await;
                 if !suspects.is_empty() {
                     self.wait_for_disk(&mut patience).await;
                     self.list_damaged(suspects).await?;
@@ -44,6 +57,17 @@ impl BlockStore {
             }
         }
         Ok(Some((number, account.blocks)))
+    }
+
+    /// The blocks can still be read, so a failure does not end the scrub.
+    async fn write_again(&self, blocks: Vec<(Entry, Bytes)>) {
+        if blocks.is_empty() {
+            return;
+        }
+        log::warn!("writing {} again, because of damaged record headers", counted(blocks.len(), "block"));
+        if let Err(error) = self.ask(|reply| WriterOp::Move { blocks, reply }).await {
+            log::warn!("damaged record headers stay until the next scrub: {error}");
+        }
     }
 
     /// An outage of the whole disk is no damage, unless it outlasts the `patience` that is left.
@@ -91,28 +115,34 @@ impl BlockStore {
         Ok(Some((number, SegmentUsage::from_bytes(row)?)))
     }
 
-    /// Returns the entries whose blocks could not be read intact.
-    fn scrub_entries(&self, number: u32, entries: &[Entry]) -> Result<Vec<Entry>> {
-        let mut suspects = Vec::new();
+    fn scrub_entries(&self, number: u32, entries: &[Entry]) -> Result<ScrubFindings> {
+        let mut findings = ScrubFindings::default();
         let segment = self.shared.segment(number).ok();
-        let read = |Entry { record, .. }: &Entry| segment.as_ref()?.read(&record.hash, record.at).ok();
+        let read =
+            |Entry { record, .. }: &Entry| segment.as_ref()?.read_with_header(&record.hash, record.at).ok();
         let intact = entries.chunks(HASHED_TOGETHER).flat_map(|group| {
             let blocks = Vec::from_iter(group.iter().map(|entry| (entry.record.hash, read(entry))));
             let verdicts = hash::which_match(&Vec::from_iter(
-                blocks.iter().map(|(wanted, data)| (wanted, data.as_deref().unwrap_or_default())),
+                blocks.iter().map(|(wanted, read)| (wanted, read.as_ref().map_or(&[][..], |(data, _)| data))),
             ));
-            blocks.into_iter().zip(verdicts).map(|((_, data), is_intact)| data.filter(|_| is_intact))
+            blocks.into_iter().zip(verdicts).map(|((_, read), is_intact)| read.filter(|_| is_intact))
         });
-        for (entry, data) in entries.iter().zip(intact) {
-            match data {
-                Some(_) if self.shared.is_leaf(entry)? => {}
-                Some(data) => self.shared.note_content(entry, &data),
-                None => suspects.push(*entry),
+        for (mut entry, read) in entries.iter().copied().zip(intact) {
+            let Some((data, has_header)) = read else {
+                findings.suspects.push(entry);
+                continue;
+            };
+            let is_leaf = self.shared.is_leaf(&entry)?;
+            if !has_header {
+                entry.record.is_leaf = is_leaf;
+                findings.bad_headers.push((entry, data));
+            } else if !is_leaf {
+                self.shared.note_content(&entry, &data);
             }
         }
         if let Some((segment, last)) = segment.zip(entries.last()) {
             segment.evict_before(last.record.span().end);
         }
-        Ok(suspects)
+        Ok(findings)
     }
 }

@@ -391,6 +391,24 @@ impl Segment {
     /// Like [`Segment::read`], but returns `None` if the record's sum is missing or wrong. Also checks that
     /// the record is the one for `hash`, because the index may be damaged too.
     pub(super) fn read_summed(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<Option<Bytes>> {
+        let (record, head) = self.read_record(hash, at)?;
+        let sum = &record[SUM];
+        let ours = record[RECORD_HEADER..head] == hash.to_bytes();
+        let good = ours && sum != [0; 3] && sum == sum_of(&record[head..]);
+        Ok(good.then(|| Bytes::from(record).slice(head..)))
+    }
+
+    /// The data at a location, unchecked, and whether its header would let a scan find it.
+    pub(super) fn read_with_header(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<(Bytes, bool)> {
+        let (record, head) = self.read_record(hash, at)?;
+        let is_intact = record[8..12] == at.len.to_le_bytes()
+            && usize::from(record[12]) == hash_len(hash)
+            && record[RECORD_HEADER..head] == hash.to_bytes();
+        Ok((Bytes::from(record).slice(head..), is_intact))
+    }
+
+    /// A record without its padding, and where its data begins.
+    fn read_record(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<(Vec<u8>, usize)> {
         let head = RECORD_HEADER + hash_len(hash);
         let whole = head + at.len as usize;
         let mut record: Vec<u8> = Vec::with_capacity(whole);
@@ -402,10 +420,7 @@ impl Segment {
         }
         // The buffer's capacity may exceed the requested length.
         record.truncate(whole);
-        let sum = &record[SUM];
-        let ours = record[RECORD_HEADER..head] == hash.to_bytes();
-        let good = ours && sum != [0; 3] && sum == sum_of(&record[head..]);
-        Ok(good.then(|| Bytes::from(record).slice(head..)))
+        Ok((record, head))
     }
 
     /// Punches a hole over the whole pages in a range, which then read as zeros.

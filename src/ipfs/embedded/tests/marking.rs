@@ -29,7 +29,7 @@ impl Bench {
 }
 
 #[test]
-fn a_collection_reads_no_leaf_of_a_new_store_or_of_a_migrated_and_scrubbed_one() {
+fn a_collection_or_a_public_copy_reads_no_leaf_of_a_new_store_or_of_a_migrated_and_scrubbed_one() {
     for is_migrated in [false, true] {
         let mut bench = Bench::new();
         let (root, blocks) = bench.tree(1, 12);
@@ -51,6 +51,8 @@ fn a_collection_reads_no_leaf_of_a_new_store_or_of_a_migrated_and_scrubbed_one()
             bytes[at] ^= 1;
         }
         std::fs::write(path, bytes).unwrap();
+        let task = crate::PinTask::new(root, PinMode::Recursive);
+        block_on(bench.node.bring(task, std::sync::Arc::new(|_| {}))).unwrap();
         assert_eq!((bench.gc(), bench.node.store.losses().count()), (Ok(HashSet::new()), 0));
         assert!(bench.node.store.get(&leaves[0].0).is_err());
     }

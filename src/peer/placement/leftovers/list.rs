@@ -123,7 +123,7 @@ impl LeftoverList {
         }))
     }
 
-    pub(crate) fn exists(&self) -> Result<bool> {
+    pub fn exists(&self) -> Result<bool> {
         lookup::exists(&self.0)
     }
 

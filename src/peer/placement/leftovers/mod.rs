@@ -71,7 +71,8 @@ pub(super) struct Leftovers {
     list_lock: smol::lock::Mutex<()>,
     /// Pins that are settled but still on the list, which a full disk may keep from being rewritten.
     settled: Mutex<HashSet<Fingerprint>>,
-    undecided: Mutex<Undecided>,
+    /// `None` until a round has ended.
+    undecided: Mutex<Option<Undecided>>,
     /// The hash key for the handles of listed leftovers, so that a handle reveals nothing about a private
     /// CID.
     handles: RandomState,
@@ -233,7 +234,7 @@ impl PlacementService {
             self.unpin_leftovers(freed).await?;
         }
         report.undecided.measure(&self.local).await;
-        *self.leftovers.undecided.lock() = std::mem::take(&mut report.undecided);
+        *self.leftovers.undecided.lock() = Some(std::mem::take(&mut report.undecided));
         let (leftovers, state) = (self.leftovers.clone(), self.local.state.clone());
         runtime::unblock(move || leftovers.remove_settled(&*state)).await?;
         Ok(report)

@@ -83,6 +83,18 @@ impl Undecided {
 pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&LIST, |service, _, limit| {
         let mut undecided = service.leftovers.undecided.lock();
+        let Some(undecided) = undecided.as_mut() else {
+            let unknown =
+                || Error::unavailable("it has not checked its leftovers yet, which needs its block store");
+            let answer = service.leftovers.list.exists().and_then(|exists| {
+                if exists {
+                    Err(unknown())
+                } else {
+                    Ok((0, Vec::new()))
+                }
+            });
+            return Box::pin(std::future::ready(answer));
+        };
         undecided.listed.retain(|(cid, _)| !matches!(service.local.find(cid), Ok(Some(_))));
         let first = undecided.listed.iter().take(limit as usize).map(|(_, leftover)| leftover.clone());
         Box::pin(std::future::ready(Ok((

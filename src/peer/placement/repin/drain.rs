@@ -83,7 +83,12 @@ impl PlacementService {
             }
         }
         let last = self.vacate(peer, Some(sender.clone())).await?;
-        self.with_those_everywhere(last).await
+        let mut last = self.with_those_everywhere(last).await?;
+        if self.boards_with_leftovers(0).await.iter().any(|board| board.peer == peer.to_string()) {
+            last.message
+                .push_str(&here("; but it still has the only copies of leftovers: see `pinfold leftovers`"));
+        }
+        Ok(last)
     }
 
     /// Sets or clears a peer's drained flag.

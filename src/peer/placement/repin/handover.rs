@@ -26,9 +26,10 @@ use std::time::{Duration, Instant};
 
 /// Most pins that are remembered as changed; after more, all are checked again.
 const MAX_CHANGED: usize = 50_000;
-/// Under constant writes there are always new pins, so the handover ends after the first round shorter than
-/// this.
-const LAST_ROUND: Duration = Duration::from_secs(2);
+/// Under constant writes there are always new pins, so the handover ends after a few rounds shorter than this.
+/// Uploads that have begun since the drain are on another board already.
+const SHORT_ROUND: Duration = Duration::from_secs(2);
+const LAST_ROUNDS: u32 = 3;
 
 /// What has to be checked.
 enum UncheckedPins {
@@ -204,6 +205,7 @@ impl PlacementService {
         let events = self.local.consensus.events();
         let _collector = runtime::spawn(collect(events.clone(), unchecked.clone(), peer));
         let mut handover = Handover { service: self, peer, tell, verified: 0, unread: 0 };
+        let mut short_rounds = 0;
         loop {
             let began = Instant::now();
             self.local.catch_up().await?;
@@ -215,10 +217,14 @@ impl PlacementService {
                 handover.check_all().await?;
                 continue;
             };
+            if cids.is_empty() {
+                return Ok(());
+            }
             for page in Vec::from_iter(cids).chunks(PAGE) {
                 handover.check(page.to_vec()).await?;
             }
-            if began.elapsed() < LAST_ROUND {
+            short_rounds += u32::from(began.elapsed() < SHORT_ROUND);
+            if short_rounds == LAST_ROUNDS {
                 return Ok(());
             }
         }

@@ -242,6 +242,22 @@ fn the_scrub_lists_exactly_the_blocks_that_cannot_be_read() {
     }
 }
 
+#[test]
+fn the_scrub_mends_a_record_header_before_a_rebuild_needs_it() {
+    // The data's length, the hash's length, and the hash.
+    for byte in [8, 12, 30] {
+        let (folder, _) = closed_store();
+        edit(&folder.path().join(segment::name_of(1)), |bytes| {
+            bytes[segment::FILE_HEADER as usize + byte] ^= 1
+        });
+        let store = BlockStore::open(config(folder.path())).unwrap();
+        block_on(store.scrub_file(0, crate::embedded::Pace::Full)).unwrap();
+        drop(store);
+        std::fs::remove_file(folder.path().join("data.mdb")).unwrap();
+        assert_eq!(unreadable(&BlockStore::open(config(folder.path())).unwrap()), [0; 0], "byte {byte}");
+    }
+}
+
 /// Several tables, a map, and some recent entries.
 fn store_with_tables() -> tempfile::TempDir {
     let folder = memory_folder();
