@@ -378,7 +378,8 @@ mod tests {
                 ..Default::default()
             });
             let problem = Problem::new(ProblemKind::Full, "a".into(), String::new(), String::new());
-            over(&problem_key(&problem), &now).is_some()
+            now.content.complete = true;
+            !is_unknown(&problem_key(&problem), &now) && over(&problem_key(&problem), &now).is_some()
         };
         assert_eq!([message(true, ""), message(false, ""), message(true, "unplugged")], [true, false, false]);
     }

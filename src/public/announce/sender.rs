@@ -159,7 +159,11 @@ impl<'a> Sender<'a> {
             || runtime::timeout(timeout, "asking a DHT server", self.exchange(server.id, encode()));
         if host.is_connected(&server.id) {
             let answer = logged(exchange().await);
-            // Servers close idle connections at any time, which does not mean that they are dead.
+            // Both sides close idle connections at any time, which does not mean that the server is dead. A
+            // stream fails before the host learns that its connection has closed.
+            if answer.is_none() && host.is_connected(&server.id) {
+                runtime::sleep(POLL_INTERVAL).await;
+            }
             if answer.is_some() || host.is_connected(&server.id) {
                 return answer;
             }

@@ -90,7 +90,11 @@ fn another_folder_of_the_same_name_shows_its_owner_no_link() {
 /// The top-level names that a user sees, without private folders.
 fn seen_by(user: &Login, board: &Peer) -> Vec<String> {
     let listing = user.json(board, "GET /files/", "");
-    let names = listing["entries"].as_array().unwrap().iter().map(|entry| entry["name"].as_str().unwrap());
+    let names = listing["entries"]
+        .as_array()
+        .expect("entries")
+        .iter()
+        .map(|entry| entry["name"].as_str().expect("a name"));
     names.filter(|name| !["ann", "bob"].contains(name)).map(str::to_owned).collect()
 }
 

@@ -233,9 +233,11 @@ fn the_scrub_lists_exactly_the_blocks_that_cannot_be_read() {
             let scrubbed: u64 =
                 std::iter::successors(next(0), |(number, _)| next(*number)).map(|(_, blocks)| blocks).sum();
             let listed = store.losses().count() as usize;
+            // The scrub meets such a block again where it has written it anew.
+            let rewritten = usize::from(kind == "hash in a head");
             assert_eq!(
                 (scrubbed as usize + dead, listed > 0, listed + dead),
-                (70, costs_blocks, unreadable(&store).len()),
+                (70 + rewritten, costs_blocks, unreadable(&store).len()),
                 "{kind}, {dead} dead"
             );
         }
