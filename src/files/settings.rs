@@ -2,12 +2,14 @@
 
 use super::rights::access::audited;
 use super::{now, Files};
+use pinfold_base::advice::here;
 use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_peer::principal::Principal;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
     opens_wider, EntryId, EntrySetting, FolderForm, Lookup as _, NodePath, Op, ReplicationFactors, Viewer,
     DERIVED_IDS, ROOT,
@@ -52,6 +54,7 @@ impl Files {
         let mut copies = self.copies(what);
         let mut is_written = false;
         let mut is_hidden = false;
+        let has_new_access = settings.iter().any(|setting| matches!(setting, EntrySetting::Access(_)));
         for mut setting in settings {
             match &mut setting {
                 EntrySetting::Copies(wanted) => {
@@ -97,7 +100,11 @@ impl Files {
         notes.extend(
             was_public.then(|| "anything that was marked public in it is no longer public".to_owned()),
         );
+        let offers = self.tree.mirroring()?.offers.len();
         self.commit(ops).await?;
+        notes.extend((has_new_access && self.tree.mirroring()?.offers.len() < offers).then(|| {
+            here("it is no longer offered to mirrors: run `pinfold mirror offer` and assign its disks again")
+        }));
         for (name, value) in records {
             // The name of a top-level folder with a quota is no secret from the admins, who set it.
             let path = format!("/{}", what.path());

@@ -65,6 +65,9 @@ pub use handle::{Consensus, WeakConsensus};
 use shared::Shared;
 pub use wire::RaftTransport;
 
+/// Part of the error with which a sole voter stops when a learner is ahead of it.
+pub const SOLE_VOTER_ROLLED_BACK: &str = "the data directory of the only voter was replaced by an older copy";
+
 use libp2p::PeerId;
 use pinfold_state::{Member, RaftId};
 use std::time::Duration;

@@ -14,6 +14,7 @@ use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_public::ipns;
 use pinfold_public::names::canonical;
+use pinfold_state::public::PublicChange;
 use pinfold_state::tree::mirrors::{
     too_many, Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStep, MAX_ROWS,
 };
@@ -132,8 +133,8 @@ impl MirrorService {
             ..Mirror::default()
         };
         self.stop_passing_on(by, id).await?;
-        if !change.public {
-            self.files.view(by.clone()).mark(&folder, false).await?;
+        if !change.public && self.network.is_marked(id)? {
+            self.network.change_publicity(PublicChange::MarkEntry(id, false)).await?;
         }
         self.save_mirror(id, mirror, secret).await?;
         self.conclude(by, "made a mirror in", &folder, change).await

@@ -183,10 +183,9 @@ impl AlertLedger {
         let current: Vec<String> = found.problems.iter().map(|of| problem_key(of)).collect();
         // An old loss must not silence a new one.
         let known = |ledger: &AlertLedger, name: &String| {
-            ledger
-                .told
-                .get(name)
-                .is_some_and(|entry| entry.lasts && entry.count.is_none_or(|told| found.lost_pins <= told))
+            ledger.told.get(name).is_some_and(|entry| {
+                entry.lasts && (name != LOST || found.lost_pins <= entry.count.unwrap_or(0))
+            })
         };
         let over = self
             .told

@@ -32,6 +32,7 @@ mod process;
 mod reconnect;
 mod recover;
 mod restart;
+mod rollback;
 pub(crate) mod run;
 mod scrub;
 pub(crate) mod signals;

@@ -242,6 +242,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         let (data, me, is_witness) = (data.clone(), identity.peer_id(), config.consensus.witness);
         let leftovers = pinfold_cluster::LeftoverList::in_folder(folder.path());
         runtime::unblock(move || {
+            super::rollback::check(&data)?;
             let (log, state) = store::open(&data)?;
             let state: Arc<dyn StateStore> = Arc::new(state);
             scrub::before_start(&state)?;
@@ -717,12 +718,13 @@ impl RunningPeer {
     /// The last step of shutdown: exports the pins, and rotates the data away if the peer has left the
     /// cluster.
     async fn finish_shutdown(self, ending: &StopReason, left: bool) -> Result<()> {
+        let data = self.config.resolve(&self.folder, &self.config.consensus.data_folder);
         if let StopReason::Failed(error) = ending {
+            super::rollback::note(&data, error);
             // Keep the error's kind: the exit code tells systemd whether a restart can help.
             return Err(error.clone());
         }
         let backups = self.folder.path().join("backups");
-        let data = self.config.resolve(&self.folder, &self.config.consensus.data_folder);
         if let StopReason::Dissolved(through) = ending {
             return MergeHistory::begin_merge(
                 &self.folder,

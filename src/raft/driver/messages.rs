@@ -5,6 +5,7 @@ use super::{Driver, DriverOutput};
 use crate::message::{self, Frame, FrameBody};
 use crate::snapshot::{FetchedSnapshot, IncomingSnapshot, SnapshotRequest, TransferOutcome};
 use crate::LOG;
+use crate::SOLE_VOTER_ROLLED_BACK;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
@@ -164,9 +165,9 @@ impl Driver {
         let learner = self.members.get(&acknowledgement.from).filter(|_| self.leads() && !has_other_voter);
         learner.map_or(Ok(()), |learner| {
             Err(Error::corrupt(here(format!(
-                "{:?} has entry {} of the log, but the log of this peer, the only voter, ends at {last}: its data \
-                 directory was replaced by an older copy; run `pinfold state recover` on the board whose files you \
-                 want, and let the other join it",
+                "{:?} has entry {} of the log, but this peer's ends at {last}: {SOLE_VOTER_ROLLED_BACK}; run \
+                 `pinfold state recover` on the board whose files you want, and on the other `pinfold state cleanup` \
+                 before it joins again",
                 learner.name, acknowledgement.index
             ))))
         })

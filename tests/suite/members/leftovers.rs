@@ -269,9 +269,14 @@ fn a_sole_voter_that_is_put_back_from_an_older_copy_stops() {
     names.iter().for_each(|name| drop(store(home, name, 2)));
     home.stop();
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&image, &data)).unwrap();
-    home.spawn(&["daemon"]);
-    assert!(!home.wait_end().0.success() && home.log().contains("older copy"), "{}", home.log());
+    let stops = |home: &mut Peer| {
+        home.spawn(&["daemon"]);
+        assert!(!home.wait_end().0.success() && home.log().contains("older copy"), "{}", home.log());
+    };
+    stops(home);
     far.continue_alone();
-    home.rejoin(far);
+    stops(home);
+    home.runs("state cleanup -f");
+    home.start(&["daemon", "--bootstrap", &far.address()]);
     becomes(names, || home.names(""));
 }

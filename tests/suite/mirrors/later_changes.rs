@@ -171,7 +171,8 @@ fn an_offer_ends_when_a_user_loses_access_to_its_folder() {
     let offered = || board.json("GET", "/mirrors")["sources"][0]["offered"].take();
     board.runs("mkdir Pay; access Pay --write=bob; mirror offer Pay; access Pay --write=ann");
     assert_eq!(offered(), true);
-    board.runs("access Pay --remove=bob");
+    let output = board.ctl(&["access", "Pay", "--remove=bob"]);
+    assert!(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("no longer offered"));
     assert_eq!(offered(), false);
 }
 
@@ -183,4 +184,6 @@ fn a_folder_that_becomes_a_mirror_loses_its_mark_and_its_links() {
     board.runs(&format!("mirror add Charts --limit=1MB --name {OTHER_NAME}"));
     assert_eq!(board.mirror()["marked"], false);
     assert_eq!(board.json("GET", "/links"), serde_json::json!([]));
+    let shares_all = Cluster::with(1, |_, config| crate::support::public::with_gateway(config));
+    shares_all.peers[0].runs(&format!("public --all; mirror add Charts --limit=1MB --name {OTHER_NAME}"));
 }

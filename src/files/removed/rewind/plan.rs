@@ -387,7 +387,11 @@ impl RewindPlanner<'_> {
         let (node, Some(trip)) = (&place.node, &place.return_trip) else { return Ok(()) };
         let path = joined(&folder.path, &name.text);
         let version = node.version.wrapping_add(u64::from(self.parked.remove(&node.id).is_some()));
-        let successor = replacing.removed_id().map_or(Ok(None), |id| self.files.tree.node(id))?;
+        // A successor that was moved here has brought its settings along.
+        let successor = match replacing.removed_id() {
+            Some(id) if !self.timeline.has_moved(id, 0)? => self.files.tree.node(id)?,
+            _ => None,
+        };
         let mut ops = replacing.ops;
         ops.push(Op::moving(
             &Entry { version, line: trip.former.line, ..(*node.entry).clone() },

@@ -1,0 +1,27 @@
+//! Keeps a sole voter stopped once it has found that its data is an older copy. Each start adds an entry to its
+//! log, so after a few it would no longer notice. All calls block.
+
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::{durable, lookup};
+use pinfold_raft::SOLE_VOTER_ROLLED_BACK;
+use std::path::Path;
+
+/// In the data folder, which a recovery or a cleanup replaces. It holds the error.
+const FILE: &str = "rolled-back";
+
+/// Records the error with which the peer stops, if it is that one.
+pub(super) fn note(data: &Path, error: &Error) {
+    if error.message().contains(SOLE_VOTER_ROLLED_BACK) {
+        if let Err(error) = durable::write_private(&data.join(FILE), error.message().as_bytes()) {
+            log::warn!(target: "service", "the next start may not notice the older copy: {error}");
+        }
+    }
+}
+
+pub(super) fn check(data: &Path) -> Result<()> {
+    let file = data.join(FILE);
+    if lookup::exists(&file)? {
+        return Err(Error::corrupt(std::fs::read_to_string(&file).context(file.display())?));
+    }
+    Ok(())
+}
