@@ -5,9 +5,10 @@ use super::records::{records, LocatedRecord};
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::log::plain;
+use pinfold_client::job;
 use pinfold_files::SavedContent;
 use pinfold_ipfs::car::CompletenessCheck;
-use pinfold_state::tree::Entry;
+use pinfold_state::tree::{Entry, EntryId};
 use pinfold_state::PinMode;
 use serde::Serialize;
 use std::collections::HashSet;
@@ -32,6 +33,9 @@ pub struct AffectedFile {
     path: String,
     /// Whether the file is in Removed. `path` is then its former path.
     removed: bool,
+    /// For a job, whose board names only the files that the job's reader may see.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<EntryId>,
 }
 
 impl DamageReport {
@@ -101,7 +105,7 @@ impl DamageReport {
         list: &File,
         wanted: impl Fn(&LocatedRecord) -> bool,
     ) -> Result<Vec<AffectedFile>> {
-        let mut affected = Vec::new();
+        let (mut affected, is_job) = (Vec::new(), job::reader().is_some());
         for file in records(list) {
             let file = file?;
             let entry = &file.record.entry;
@@ -109,7 +113,8 @@ impl DamageReport {
             if is_lacking && !entry.is_folder() && wanted(&file) {
                 let place = if file.is_removed { " (in Removed)" } else { "" };
                 writeln!(io::stderr(), "affected file: {}{place}", plain(&file.path))?;
-                affected.push(AffectedFile { path: file.path, removed: file.is_removed });
+                let id = is_job.then_some(entry.id);
+                affected.push(AffectedFile { path: file.path, removed: file.is_removed, id });
             }
         }
         Ok(affected)

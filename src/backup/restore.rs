@@ -30,10 +30,10 @@ mod tree;
 use super::archives::store::ArchiveStore;
 use crate::checked::VerifiedSource;
 use crate::damage::DamageReport;
-use crate::list::{key, PinList};
+use crate::list::{key, ListedContent, PinList};
 use crate::manifest::{BackupPart, Manifest};
 use crate::reading::{self, BackupVisitor, SavedBackup};
-use crate::reports::RestoreReport;
+use crate::reports::{quotable, RestoreReport};
 use crate::retention::{most_complete, BackupOwner};
 use crate::source::BackupBlocks;
 use crate::{compat, inventory, tell_left_out, STANDARD_STREAM};
@@ -50,7 +50,7 @@ use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::form::body_from;
 use pinfold_client::output::{Encoding, Output};
 use pinfold_client::progress::{Progress, Unit};
-use pinfold_client::{older_boards, Client, MAX_ANSWER};
+use pinfold_client::{job, older_boards, Client, MAX_ANSWER};
 use pinfold_cluster::RefusedLine;
 use pinfold_files::{TreeReport, TreeRules};
 use pinfold_state::PinMode;
@@ -165,6 +165,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         }
     }
     let mut folders = Vec::new();
+    let is_shared = merged.as_ref().is_some_and(|merged| merged.has_shared_origin);
     if let Some(mut merged) = merged {
         let TreeReport { restored, skipped, .. } = merged;
         writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} without their pin")?;
@@ -187,7 +188,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         report.pins.added -= needless;
         report.pins.unchanged += needless;
     }
-    tree::take_out_of_removed(client, &scope, &mut report)?;
+    tree::take_out_of_removed(client, &scope, is_shared, &mut report)?;
     if saved.list.count() == 0 {
         writeln!(io::stderr(), "there is no pin in the backup")?;
     } else if out.encoding == Encoding::Text {
@@ -370,7 +371,7 @@ impl RestoreReport {
             self.pins.lines += 1;
             if sent.rejected.contains(&key) {
                 self.pins.refused += 1;
-                let error = sent.reasons.get(&key).map(|why| format!("{}: {why}", pin.label()));
+                let error = sent.reasons.get(&key).map(|why| refusal(&pin, why));
                 self.pins.errors.extend(error.map(|error| RefusedLine { line: pin.number, error }));
             } else if findings.covers(&pin) || scope.parts(&pin.cid).is_some_and(has_parts) {
                 self.content += 1;
@@ -392,6 +393,12 @@ impl RestoreReport {
         );
         Ok(writeln!(io::stderr(), "the content of {} is back", counted(self.content, "pin"))?)
     }
+}
+
+/// Why the cluster refuses a pin. A job's reader may not see every pin.
+fn refusal(pin: &ListedContent, why: &str) -> String {
+    let label = if job::reader().is_some() { "a pin".to_owned() } else { pin.label() };
+    format!("{label}: {}", quotable(why))
 }
 
 /// Sends the entries' pins again, and returns whether any had disappeared. No content is sent, since blocks

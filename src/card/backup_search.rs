@@ -1,7 +1,7 @@
 //! Finds the backups on a disk, wherever they were put. The search runs in a process of its own, which alone
 //! has the disk mounted, and which a damaged disk may crash or keep busy.
 
-use crate::devices::Device;
+use crate::devices::{Device, CONTENT_MOUNT};
 use crate::paths::CardPaths;
 use crate::programs;
 use pinfold_backup::inventory::open_regular;
@@ -77,9 +77,18 @@ pub struct BackupFacts {
     pub size: u64,
 }
 
+/// Smaller partitions without a file system are those that boot loaders and Windows reserve.
+const MIN_PARTITION: u64 = 129 << 20;
+
 pub fn search_disk(places: &CardPaths, disk: &Device) -> DiskFindings {
+    // A search would get in the way of systemd, which is about to check and mount it.
+    if disk.is_for_content() && !disk.is_mounted_at(CONTENT_MOUNT) {
+        return DiskFindings::default();
+    }
     let mut parts = disk.parts();
-    parts.retain(|part| part.fstype.as_ref().is_some_and(|kind| kind != "swap"));
+    // A partition without a known file system may have a damaged one.
+    let is_partition = |part: &Device| part.path != disk.path && part.size >= MIN_PARTITION;
+    parts.retain(|part| part.fstype.as_ref().map_or_else(|| is_partition(part), |kind| kind != "swap"));
     let mut all = DiskFindings { is_complete: parts.len() <= MAX_PARTITIONS, ..DiskFindings::default() };
     for part in parts.into_iter().take(MAX_PARTITIONS) {
         let found = search_partition(places, part).unwrap_or_default();

@@ -190,7 +190,7 @@ fn act(board: &Arc<Board>, action: Action) -> Result<()> {
             board.announce_downtime("Restarting");
             updates::restart(board)
         }),
-        Action::Reset { erase } => board.begin("Resetting", move |board| setup::reset(board, erase)),
+        Action::Reset { erase } => board.begin("Resetting", move |board| setup::reset(board, erase, true)),
     }
 }
 

@@ -71,8 +71,8 @@ pub fn start(board: Arc<Board>) -> Result<()> {
 pub fn catch_up(board: &Board, lock: &DiskLock<'_>) -> Result<()> {
     let devices = devices::list_settled()?;
     usb_mounts::ROLES.iter().try_for_each(|role| role.follow(board, &devices, lock))?;
-    let (mut spare, is_on_disk) = (devices::list()?, disks::is_on_disk(&board.places)?);
-    spare.retain(|disk| disk.is_spare(is_on_disk));
+    let (mut spare, uses_mounted_disk) = (devices::list()?, disks::uses_mounted_disk(&board.places)?);
+    spare.retain(|disk| disk.is_spare(uses_mounted_disk));
     board.disks.searched.lock().retain(|(known, _)| spare.contains(known));
     for disk in spare.into_iter().filter(|disk| board.disks.known(disk).is_none()) {
         let findings = Arc::new(backup_search::search_disk(&board.places, &disk));

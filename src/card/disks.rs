@@ -19,6 +19,8 @@ pub const CONTENT: &str = "/srv/blocks/ipfs";
 const KEY: &str = "ipfs_connector.embedded.data_folder";
 /// Exists from the end of the copy until the content on the card is removed.
 const COPIED: &str = "content-copied";
+/// The extension of the note of a store that is being given up.
+const SET_ASIDE: &str = "lost";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -99,29 +101,49 @@ pub fn has_foreign_store(places: &CardPaths) -> Result<bool> {
     Ok(store.has_id()?
         && match store.matches_note() {
             Err(error) if error.kind() == Kind::Corrupt => true,
-            found => !found?.map_or_else(|| is_on_disk(places), Ok)?,
+            found => found? != Some(true),
         })
+}
+
+/// Whether the board's own store is certainly not where the content disk is mounted. Every disk that a card has
+/// formatted is mounted there, also an empty one or another board's.
+pub fn lacks_own_store(places: &CardPaths) -> bool {
+    let store = store_on_disk(places);
+    match store.matches_note() {
+        Ok(Some(is_own)) => !is_own,
+        Ok(None) => {
+            lookup::exists(&store.note()) == Ok(true)
+                && lookup::list(&store.blocks).is_ok_and(|files| files.is_empty())
+        }
+        Err(_) => false,
+    }
+}
+
+/// Whether a disk that is mounted for content is in use.
+pub fn uses_mounted_disk(places: &CardPaths) -> Result<bool> {
+    Ok(is_on_disk(places)? && !lacks_own_store(places))
 }
 
 /// The disks that the board does not use. One that has not been searched yet is left out, so that nobody
 /// takes it for empty.
 pub fn spare(board: &Board, devices: &[Device]) -> Vec<Disk> {
     // In doubt, the disk that is mounted for content is in use.
-    searched(devices, is_on_disk(&board.places).unwrap_or(true), |device| board.disks.findings(device))
+    searched(devices, uses_mounted_disk(&board.places).unwrap_or(true), |device| board.disks.findings(device))
 }
 
 fn searched(
     devices: &[Device],
-    is_on_disk: bool,
+    uses_mounted_disk: bool,
     findings: impl Fn(&Device) -> Option<Arc<DiskFindings>>,
 ) -> Vec<Disk> {
-    let spare = devices.iter().filter(|device| device.is_spare(is_on_disk));
+    let spare = devices.iter().filter(|device| device.is_spare(uses_mounted_disk));
     spare.filter_map(|device| Disk::of(device, findings(device)?)).collect()
 }
 
 /// Where the content is, and the disks that it can go to.
 pub fn survey(board: &Board, devices: &[Device]) -> Result<(ContentLocation, Vec<Disk>)> {
-    Ok(offers(devices, is_on_disk(&board.places)?, spare(board, devices)))
+    let mounted = if lacks_own_store(&board.places) { &[] } else { devices };
+    Ok(offers(mounted, is_on_disk(&board.places)?, spare(board, devices)))
 }
 
 fn offers(devices: &[Device], is_on_disk: bool, mut spare: Vec<Disk>) -> (ContentLocation, Vec<Disk>) {
@@ -145,11 +167,11 @@ pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<Strin
     let disk = disks.into_iter().find(|disk| disk.id == id).ok_or_else(not_offered)?;
     disk.check_erasing(erase_backups)?;
     let note = store_on_disk(places).note();
-    let set_aside = note.with_extension("lost");
+    let set_aside = note.with_extension(SET_ASIDE);
     let gives_up_store = place != ContentLocation::Card && lookup::exists(&note)?;
     if gives_up_store {
-        // Without its record of the lost store, the peer makes a new one and fetches its share again. With the record,
-        // it would refuse the new disk after a power cut.
+        // Without its record of the lost store, the peer makes a new one and fetches its share again. After a power
+        // cut, `finish_move` puts the record back.
         rename(&note, &set_aside)?;
     }
     if let Err(error) = programs::run(Command::new(places.script("format-disk")).arg(&disk.device.path)) {
@@ -157,7 +179,6 @@ pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<Strin
         gives_up_store.then(|| rename(&set_aside, &note)).transpose()?;
         return Err(error);
     }
-    paths::remove(&set_aside)?;
     board.announce_downtime("Moving the files to the disk; this page is unavailable until that is done");
     peer::stop(places)?;
     let moved = if place == ContentLocation::Card { copy(places) } else { Ok(()) };
@@ -187,6 +208,13 @@ fn copy(places: &CardPaths) -> Result<()> {
 }
 
 pub fn finish_move(places: &CardPaths) -> Result<()> {
+    // Without any note, the peer would adopt the store of whichever disk is plugged in.
+    let note = store_on_disk(places).note();
+    let set_aside = note.with_extension(SET_ASIDE);
+    if lookup::exists(&set_aside)? && !lookup::exists(&note)? {
+        rename(&set_aside, &note)?;
+    }
+    paths::remove(&set_aside)?;
     if lookup::exists(&places.state(COPIED))? && is_on_disk(places)? {
         paths::remove(&places.peer().path().join("ipfs"))?;
     }
@@ -241,6 +269,27 @@ mod tests {
             finish_move(&places).expect("finished");
             assert_eq!((old.exists(), places.state(COPIED).exists()), (stays, false));
         }
+    }
+
+    #[test]
+    fn only_the_noted_store_is_the_boards_own_also_after_a_cut_while_formatting() {
+        let (_dir, places) = CardPaths::temporary();
+        let (store, [own, other]) = (store_on_disk(&places), ["a", "b"].map(|digit| digit.repeat(32)));
+        let verdicts = |id: &str| {
+            std::fs::write(store.blocks.join("store-id"), id).expect("written");
+            (lacks_own_store(&places), has_foreign_store(&places).expect("readable"))
+        };
+        std::fs::create_dir_all(&store.blocks).expect("a folder");
+        let config = json!({ "ipfs_connector": { "embedded": { "data_folder": CONTENT } } });
+        std::fs::write(places.peer().service_json(), config.to_string()).expect("written");
+        assert!(!lacks_own_store(&places), "a new disk, on which the peer has yet to make its store");
+        assert_eq!(verdicts(&other), (false, true), "without a note, nothing is offered or deleted");
+        let note = json!({ "id": own, "folder": CONTENT, "apart": true });
+        std::fs::write(store.note().with_extension(SET_ASIDE), note.to_string()).expect("written");
+        finish_move(&places).expect("finished");
+        assert_eq!([&own, &other].map(|id| verdicts(id)), [(false, false), (true, true)]);
+        std::fs::remove_file(store.blocks.join("store-id")).expect("a file");
+        assert!(lacks_own_store(&places), "an empty disk");
     }
 
     #[test]

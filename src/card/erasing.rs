@@ -69,7 +69,7 @@ fn erase_disk(places: &CardPaths) -> Result<bool> {
     {
         return Ok(false);
     }
-    if disks::has_foreign_store(places)? {
+    if disks::has_foreign_store(places)? || is_on_disk && disks::lacks_own_store(places) {
         return Ok(!is_on_disk);
     }
     paths::remove(&store)?;

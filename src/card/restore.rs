@@ -111,13 +111,12 @@ pub fn discard(board: &Board) -> Result<()> {
     SetupStage::Restoring { backup: None }.save(places)?;
     peer::stop(places)?;
     let mut unwanted = lookup::list(folder.path())?;
-    if location(board)? == ContentLocation::Disk {
+    if location(board)? == ContentLocation::Disk && !disks::has_foreign_store(places)? {
         // The power may have failed just after the page was opened.
         programs::run(peer::command(places).arg("close"))?;
         unwanted.retain(|path| ![folder.service_json(), folder.identity_json()].contains(path));
-        if !disks::has_foreign_store(places)? {
-            unwanted.extend(lookup::list(&places.at(disks::CONTENT))?);
-        }
+        // The store goes before its note, without which it would count as another board's.
+        unwanted.splice(..0, lookup::list(&places.at(disks::CONTENT))?);
     }
     unwanted.iter().try_for_each(|path| paths::remove(path))?;
     restore_report::clear(places)?;

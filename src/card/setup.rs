@@ -123,7 +123,7 @@ pub fn begin_join(board: &Arc<Board>, token: String, now: Option<i64>) -> Result
 pub fn begin_erasing(board: &Arc<Board>) -> Result<()> {
     begin_once(board, ERASING, None, |board| match SetupStage::try_load(&board.places)?.is_restoring() {
         true => restore::discard(board).map(|()| None),
-        false => reset(board, true),
+        false => reset(board, true, false),
     })
 }
 
@@ -230,9 +230,10 @@ fn any_user(board: &Board) -> Result<String> {
     }
 }
 
-pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
+/// With `must_leave`, an erase is called off if the board cannot leave its cluster.
+pub fn reset(board: &Board, erase_files: bool, must_leave: bool) -> Result<Option<String>> {
     let stage = SetupStage::load(&board.places);
-    erasing::require_leaving(&board.places, erase_files && stage == SetupStage::Ready)?;
+    erasing::require_leaving(&board.places, erase_files && must_leave)?;
     stage.after_reset(erase_files).save(&board.places)?;
     board.announce_downtime(if erase_files { ERASING } else { "Resetting" });
     match erase_files {

@@ -155,6 +155,10 @@ impl Files {
                 placed.remnant = remnant.as_ref().map(|(_, id)| *id);
                 ops.extend(remnant.iter().flat_map(|(ops, _)| ops.clone()));
             }
+            if incoming.is_upload && placed.existed && incoming.entry.is_folder() {
+                let noting = self.noting_private_files(&ops).await?;
+                ops.splice(..0, noting);
+            }
             let heals = self.heals(incoming, &placed, &mut HashMap::new()).await?;
             ops.extend(heals.then_some(Op::Rekeep(placed.entry.id, incoming.entry.keeper)));
             let error = match self.commit([first, &ops].concat()).await {

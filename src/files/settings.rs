@@ -100,9 +100,11 @@ impl Files {
         notes.extend(
             was_public.then(|| "anything that was marked public in it is no longer public".to_owned()),
         );
-        let offers = self.tree.mirroring()?.offers.len();
+        let offered = if has_new_access { self.offered_in(what.node.id)? } else { Vec::new() };
         self.commit(ops).await?;
-        notes.extend((has_new_access && self.tree.mirroring()?.offers.len() < offers).then(|| {
+        // The change is made, so a failed read costs only the note.
+        let has_ended = |folder| self.tree.mirroring().is_ok_and(|now| !now.offers.contains_key(folder));
+        notes.extend(offered.iter().any(has_ended).then(|| {
             here("it is no longer offered to mirrors: run `pinfold mirror offer` and assign its disks again")
         }));
         for (name, value) in records {
@@ -112,6 +114,16 @@ impl Files {
             Box::pin(self.audit(&format!("set the {name} of {subject} to {value}"))).await;
         }
         Ok(notes)
+    }
+
+    /// The folders at or below `top` that are offered to mirrors.
+    fn offered_in(&self, top: EntryId) -> Result<Vec<EntryId>> {
+        let mut offered = Vec::new();
+        for folder in self.tree.mirroring()?.offers.into_keys() {
+            let is_inside = |path: NodePath| path.nodes().any(|above| above.id == top);
+            offered.extend(self.tree.path_to(folder)?.is_some_and(is_inside).then_some(folder));
+        }
+        Ok(offered)
     }
 
     /// The operation that records the permissions replaced by `new`. The record lasts as long as any earlier

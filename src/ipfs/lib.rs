@@ -230,6 +230,15 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Kubo's blocks are read through its API and may come from the page cache. A lower cluster, and a daemon
     /// that serves no blocks, are only asked whether they have the pin.
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool>;
+    /// Whether [`Ipfs::verify`] reads blocks here.
+    async fn serves_blocks(&self) -> Result<bool> {
+        Ok(true)
+    }
+    /// Whether a block of a recursive pin that may have links is damaged, which is then reported. Only a node whose
+    /// collection follows links without hashing their blocks needs this.
+    async fn has_damaged_links(&self, _cid: &Cid) -> Result<bool> {
+        Ok(false)
+    }
     /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.
     async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         self.pin(request, progress).await

@@ -71,6 +71,16 @@ pub struct Replacement {
     pub is_programs: bool,
 }
 
+impl Replacement {
+    /// Whether its entry is restricted, even if only since it was replaced. The claim must then not outlast the
+    /// entry, which alone records its readers.
+    pub fn is_hidden_in(&self, tree: &impl Lookup) -> Result<bool> {
+        let entry = self.entry.map_or(Ok(None), |id| tree.path_to(id))?;
+        let access = entry.map_or(Ok(None), |path| tree.access(&path))?;
+        Ok(self.is_hidden || !Viewer::Other.sees(access.as_ref()))
+    }
+}
+
 impl PinRequest {
     fn has_flag(&self, key: &str) -> bool {
         self.metadata.contains_key(key) && self.successor().is_some()

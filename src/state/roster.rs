@@ -481,9 +481,19 @@ impl CommandFamily for RosterChange {
             return Ok((Outcome::Done, Vec::new()));
         }
         let mut roster = Roster::load(txn)?;
+        let mut ended = Vec::from_iter(roster.tokens.values().map(|token| token.secret));
         roster.change(self.clone()).map_err(ApplyError::Answer)?;
+        ended.retain(|secret| roster.tokens.values().all(|token| token.secret != *secret));
+        if !ended.is_empty() && txn.speaks(version::ENDING_LINKS)? {
+            tree::end_links_of_tokens(txn, &|token| ended.contains(token))?;
+        }
         match self {
-            RosterChange::RemoveAccount { key, .. } => tree::forget_user(txn, &key)?,
+            RosterChange::RemoveAccount { key, .. } => {
+                if txn.speaks(version::ENDING_LINKS)? {
+                    tree::end_offers_read_by(txn, &key)?;
+                }
+                tree::forget_user(txn, &key)?
+            }
             RosterChange::AddUser { key, .. } | RosterChange::AddAccount { key, .. }
                 if txn.checks_claims()? =>
             {

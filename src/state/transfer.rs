@@ -6,28 +6,25 @@
 mod import;
 mod leaks;
 mod rotation;
+mod stop_lists;
 
 pub use import::{import, import_all, read_object, ImportOptions, ImportReport, PinImport, MAX_FAULTS};
 pub use leaks::LeakDetector;
 pub use rotation::BackupRotation;
+pub use stop_lists::backup_if_changed;
 
 use super::codec::{MAX_ALLOCATIONS, MAX_METADATA_BYTES};
 use super::tree::Viewer;
-use super::{PinReader, StateMachine};
-use crate::store::StateStore;
-use pinfold_base::durable::write_private;
+use super::PinReader;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::pins::MAX_ENTRY;
 use pinfold_base::space::VolumeSpace;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 pub const KEEP_BACKUPS: usize = 5;
 /// Older lists may take one part in so many of the free space, which the databases need more.
 const FREE_SPACE_PART: u64 = 4;
-/// Takes the lists if somebody makes backups into their folder, so that they do not rotate those away.
-const BESIDE_BACKUPS: &str = "lists";
 /// The import's size limit must allow a maximal pin, including JSON escapes.
 const _: () = assert!(6 * MAX_METADATA_BYTES + 64 * MAX_ALLOCATIONS + (512 << 10) <= MAX_ENTRY);
 
@@ -43,39 +40,26 @@ pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
 /// file's path.
 ///
 /// # Errors
-/// When the state cannot be read or the folder cannot be written; older backups then stay as they are.
+/// When the state cannot be read or the folder cannot be written. The newest list, and the newest with pins, stay.
 pub fn backup(pins: &PinReader, dir: &Path) -> Result<PathBuf> {
-    let mut lists = BackupRotation::of(dir)?;
+    add_list(BackupRotation::of(dir)?, pins, dir)
+}
+
+fn add_list(mut lists: BackupRotation, pins: &PinReader, dir: &Path) -> Result<PathBuf> {
     VolumeSpace::at(dir).map_or(Ok(()), |space| lists.shrink_to(space.free / FREE_SPACE_PART))?;
     lists.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
 }
 
-/// Like [`backup`], but skips the export if the state is unchanged since the newest backup, which the file
-/// `marker` describes.
-pub fn backup_if_changed(state: Arc<dyn StateStore>, dir: &Path, marker: &Path) -> Result<()> {
-    let dir = &if BackupRotation::of(dir)?.has_manifests { dir.join(BESIDE_BACKUPS) } else { dir.to_owned() };
-    let digest = StateMachine::open(state.clone())?.digest();
-    let describe = |file: PathBuf| {
-        let length = file.metadata().ok()?.len();
-        Some(format!("{} {digest:032x} {length} {}\n", pinfold_base::VERSION, file.file_name()?.to_str()?))
-    };
-    let newest = BackupRotation::of(dir)?.newest().and_then(describe);
-    if newest.is_none() || newest != std::fs::read_to_string(marker).ok() {
-        let description = describe(backup(&PinReader::new(state), dir)?).unwrap_or_default();
-        // A missing marker only costs another export at the next stop.
-        let _ = write_private(marker, description.as_bytes());
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
+    use super::stop_lists::BESIDE_BACKUPS;
     use super::*;
     use crate::seed::seed;
     use crate::store::memory::MemoryState;
     use crate::{version, Applied, Pin, PinMode, PinRequest, PinType};
     use pinfold_base::types::json;
     use raft::eraftpb::ConfState;
+    use std::sync::Arc;
 
     const CID: &str = "QmegC4srqQjb99iuoL7fzcUeXG6TYPeXUsW2WXEbpmVa7o";
 
@@ -201,7 +185,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let (dir, pin) = (folder.path().join("backups"), read(CID).expect("a pin"));
         let backups_after = |pins: &[Pin]| {
-            backup_if_changed(state_of(pins.to_vec()).tree().0, &dir, &folder.path().join("marker"))
+            backup_if_changed(state_of(pins.to_vec()).tree().0, 1, &dir, &folder.path().join("marker"))
                 .expect("exported");
             BackupRotation::of(&dir).expect("a folder").all().count()
         };
@@ -211,11 +195,34 @@ mod tests {
     }
 
     #[test]
+    fn stops_spare_the_lists_of_a_former_cluster_and_the_last_one_with_pins() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (dir, marker) = (folder.path().join("backups"), folder.path().join("marker"));
+        let numbers_after = |stops: usize, cluster: u64, pins: &str| {
+            for _ in 0..stops {
+                let state = state_of(read(pins).expect("pins")).tree().0;
+                backup_if_changed(state, cluster, &dir, &marker).expect("exported");
+                std::fs::remove_file(&marker).expect("a marker");
+            }
+            let number = |list: PathBuf| BackupRotation::number_of(list.file_name()?.to_str()?);
+            Vec::from_iter(BackupRotation::of(&dir).expect("a folder").all().filter_map(number))
+        };
+        assert_eq!(numbers_after(2, 1, CID), [1, 2]);
+        assert_eq!(numbers_after(6, 1, ""), [2, 4, 5, 6, 7, 8]);
+        assert_eq!(numbers_after(6, 2, CID), [2, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14]);
+        // As after an upgrade from a release that wrote no note.
+        std::fs::remove_file(dir.join(".cluster")).expect("a note");
+        std::fs::write(&marker, "0.30.0").expect("a marker");
+        assert_eq!(numbers_after(1, 2, CID), [11, 12, 13, 14, 15]);
+    }
+
+    #[test]
     fn the_lists_of_stops_spare_backups_and_free_space() {
         let folder = tempfile::tempdir().expect("a folder");
         let (dir, marker) = (folder.path().join("backups"), folder.path().join("marker"));
         let lists_after_stop = || {
-            backup_if_changed(state_of(Vec::new()).tree().0, &dir, &marker).expect("exported");
+            backup_if_changed(state_of(read(CID).expect("a pin")).tree().0, 1, &dir, &marker)
+                .expect("exported");
             std::fs::remove_file(&marker).expect("a marker");
             Vec::from_iter(BackupRotation::of(&dir).expect("a folder").all())
         };

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 25;
+pub const SPOKEN: u16 = 26;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -106,9 +106,14 @@ pub const RESTORED_DELETIONS: u16 = 24;
 /// a charge shrinks with its removed folder, and a restriction reaches what came from a deleted subfolder.
 pub const PRIVATE_SUCCESSORS: u16 = 25;
 
+/// From this version on, a link ends in the entry that ends its token, and does not pass to a folder with fewer
+/// readers; removing a user ends offers; and a private mark passes on from the version that was removed last, and
+/// from the files of a replaced folder.
+pub const ENDING_LINKS: u16 = 26;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 25] = [
+const RELEASES: [((u64, u64), u16); 26] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -134,6 +139,7 @@ const RELEASES: [((u64, u64), u16); 25] = [
     ((0, 28), ENDING_MARKS),
     ((0, 29), RESTORED_DELETIONS),
     ((0, 30), PRIVATE_SUCCESSORS),
+    ((0, 31), ENDING_LINKS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -215,6 +221,9 @@ impl CommandFamily for RaiseVersion {
             super::tree::ask_for_check(txn)?;
             super::tree::ask_for_paths(txn)?;
         }
+        if (ROLES..ENDING_LINKS).contains(&from) && to >= ENDING_LINKS {
+            super::tree::end_links_without_token(txn)?;
+        }
         Ok((Outcome::Done, Vec::new()))
     }
 }
@@ -283,8 +292,9 @@ mod tests {
             ("0.28.0", 23),
             ("0.29.0", 24),
             ("0.30.0", 25),
-            ("0.99.0+git", 25),
-            ("7.0.0", 25),
+            ("0.31.0", 26),
+            ("0.99.0+git", 26),
+            ("7.0.0", 26),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

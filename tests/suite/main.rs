@@ -182,6 +182,7 @@ mod public {
     mod names;
     mod privacy;
     mod providers;
+    mod restoring;
 }
 
 mod machine {

@@ -18,7 +18,7 @@ import { showSettings } from "./settings.js";
  *   max_age: number | null, size: number, limit: number, received_bytes: number, needed_bytes: number, url: string | null, public: boolean,
  *   skipped: { count: number, first: [string, string][] }, problem: string | null }} Mirror
  */
-/** @typedef {{ folders: { path: string, outcome: string, message: string }[], others: { name: string, title: string }[] }} SyncReport */
+/** @typedef {{ folders: { path: string, outcome: string, message: string }[], others: { name: string, title: string }[], absent?: string[] }} SyncReport */
 /**
  * @typedef {{ peer: string, peername: string, running: { phase: string, done: number, total: number } | null,
  *   disks: { folder: string, error: string | null, report: SyncReport | null }[] }} SyncJob
@@ -103,7 +103,8 @@ function jobRow({ peername, running, disks }) {
     return row([named(`${peername} is syncing a disk. Leave it plugged in.`), note(`${running.phase} ${bytes(running.done)}`), make("progress", { ariaLabel: "Progress", ...share })]);
   }
   return row(disks.flatMap(({ folder, error, report: result }) => [make("div", {}, named(`Last sync of ${folder} on ${peername}`)), ...(error ? [report(error)] : []),
-    ...(result?.folders ?? []).map(({ path, outcome, message }) => make("div", { className: outcome === "failed" ? "state" : "quiet" }, named(`${path}: ${message}`)))]));
+    ...(result?.folders ?? []).map(({ path, outcome, message }) => make("div", { className: outcome === "failed" ? "state" : "quiet" }, named(`${path}: ${message}`))),
+    ...(result?.absent ?? []).map((path) => make("div", { className: "quiet" }, named(`${path}: not changed, because its source has not written to this disk`)))]));
 }
 
 /** @param {SyncReport["others"][0]} source */

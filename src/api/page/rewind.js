@@ -6,9 +6,10 @@ import { named } from "./names.js";
 
 /** @typedef {{ action: "restore" | "move" | "remove", path: string, from?: string }} Step */
 /** @typedef {{ path: string, reason: string }} Skipped */
-/** @typedef {{ restored: number, removed: number, unlisted: number, steps?: Step[], skipped?: Skipped[] }} Rewound */
+/** @typedef {{ restored: number, removed: number, unlisted: number, shared?: boolean, steps?: Step[], skipped?: Skipped[] }} Rewound */
 
 const EXPLANATION = "What was removed or replaced since then comes back, and moves are undone. What was added since goes to Removed.";
+const SHARED = "This folder, or one in it, is public, linked or offered, so strangers may get what comes back.";
 const OUTCOMES = { restore: "comes back", move: "moves back from ", remove: "goes to Removed" };
 
 /**
@@ -39,7 +40,7 @@ async function confirm(address, name, to, plan) {
     return;
   }
   const total = `${number(plan.restored)} to restore, ${number(plan.removed)} to move to Removed.`;
-  if (!(await agreed(["Take ", name, ` back to ${moment(to)}?`], "Go back", total, ...listing(plan)))) return;
+  if (!(await agreed(["Take ", name, ` back to ${moment(to)}?`], "Go back", total, ...(plan.shared ? [SHARED] : []), ...listing(plan)))) return;
   /** @type {Rewound} */
   const done = await ask(address, "POST");
   toast(`${number(done.restored)} restored, ${number(done.removed)} moved to Removed.`);

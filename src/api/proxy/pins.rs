@@ -133,6 +133,9 @@ impl Proxy {
             (self.cluster.network().resolve(&from).await?, self.cluster.network().resolve(&to).await?);
         let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
         let view = self.files(call).pins()?;
+        if unpin && from != to {
+            self.files(call).check_replacing(from, to).await?;
+        }
         view.pin(to, options).await?;
         if call.composite {
             // A parent cluster takes success to mean that the content is stored, as with Kubo, so wait for

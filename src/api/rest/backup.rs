@@ -119,14 +119,18 @@ impl Rest {
         answer(&serde_json::json!({ "skipped": skipped }))
     }
 
-    pub(super) async fn restore_accounts(&self, call: RestCall) -> Result<Response> {
+    pub(super) async fn restore_accounts(&self, mut call: RestCall) -> Result<Response> {
         let apply = switch(&call, "apply")?;
-        let body = call.body.collect(MAX_ACCOUNTS).await?;
+        let body = std::mem::take(&mut call.body).collect(MAX_ACCOUNTS).await?;
         // The parser's own message might quote a secret.
         let saved: SavedAccounts = serde_json::from_slice(&body).map_err(|_| {
             Error::invalid("the request body must be JSON with the `sharing` and `secrets` of a backup")
         })?;
-        answer(&self.cluster.backups().restore_accounts(&saved, apply).await?)
+        let report = self.cluster.backups().restore_accounts(&saved, apply).await?;
+        if apply && !saved.secrets.roster.users.is_empty() {
+            self.audit(&call, "restored the users and tokens of a backup").await;
+        }
+        answer(&report)
     }
 }
 

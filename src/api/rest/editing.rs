@@ -119,16 +119,18 @@ impl Rest {
             access.map(EntrySetting::Access),
         ];
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
-        if let Some(public) = public {
-            files.mark(&files.get(&path)?, public).await?;
+        let mut notes = Vec::new();
+        match public {
+            Some(true) => files.mark(&files.get(&path)?, true).await?,
+            Some(false) => notes.extend(files.mark_private(&files.get(&path)?).await?),
+            None => {}
         }
         if let Some(quota) = quota {
             files.set_quota(&path, quota).await?;
         }
         let settings: Vec<EntrySetting> = settings.into_iter().flatten().collect();
-        let mut notes = Vec::new();
         if !settings.is_empty() || quota.is_none() {
-            notes = files.set(&files.get(&path)?, settings).await?;
+            notes.extend(files.set(&files.get(&path)?, settings).await?);
         }
         // The caller may not be able to see the entry: an owner may just have given it away, and an admin can
         // set a quota without access.

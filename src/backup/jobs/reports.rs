@@ -1,5 +1,5 @@
 //! Turns a job's output into a report for an admin or an alert. A job names only what its reader may see,
-//! except in the lists of pins and damaged files, which are reduced to counts here.
+//! except in the lists of pins and damaged files, which are reduced to counts and ids here.
 
 use super::child::JobOutput;
 use super::folder::OpenFolder;
@@ -10,7 +10,9 @@ use pinfold_base::text::counted;
 use pinfold_base::types::ErrorBody;
 use pinfold_cluster::backup_jobs::{BackupTotals, ListedChange, RestoreSummary};
 use pinfold_state::codec::cut;
+use pinfold_state::tree::EntryId;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::Deserialize;
 use std::io::{BufReader, Seek as _};
 
 /// Maximum number of messages of one kind, and maximum length of a message or path in bytes.
@@ -19,6 +21,11 @@ const MAX_TEXT: usize = 1_024;
 
 /// A list of which only the length is kept.
 type Counted = Vec<IgnoredAny>;
+
+#[derive(Deserialize)]
+struct DamagedFile {
+    id: Option<EntryId>,
+}
 
 impl JobOutput {
     fn json<T: DeserializeOwned>(&self) -> Option<T> {
@@ -106,7 +113,7 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
             ..merged(entries, changes, &missing, &notes)
         });
     }
-    let report: RestoreReport<Counted, _> = output.report()?;
+    let report: RestoreReport<Vec<DamagedFile>, _> = output.report()?;
     let mut summary = merged(report.entries, report.changes, &report.missing, &report.notes);
     // These explain the entries that are missing, so they come first.
     let entries = std::mem::take(&mut summary.missing);
@@ -114,15 +121,17 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
         (
             report.affected_files.len() as u64,
             "file",
-            "that this backup has only in part or not at all, and that the list of lost files names: try another backup",
+            "that this backup has only in part or not at all: try another backup",
         ),
         (report.without_content, "pin", "with missing or damaged content"),
-        (report.pins.refused, "pin", "that the cluster refused: check that it has enough boards and space"),
+        (report.pins.refused, "pin", "that the cluster refused"),
         (report.short_of_copies, "pin", "with too few copies: check the boards' free space"),
     ] {
         summary.missing.extend((count > 0).then(|| format!("{} {what}", counted(count, noun))));
     }
+    summary.missing.extend(sentences(&Vec::from_iter(report.pins.errors.into_iter().map(|line| line.error))));
     summary.missing.extend(entries);
+    summary.damaged = report.affected_files.iter().filter_map(|file| file.id).collect();
     if report.without_content == 0 && report.left_out.iter().any(|left_out| left_out.what == "content") {
         summary.notes.push(
             "this backup lacks content, so some files can be read only if a board still has them".to_owned(),

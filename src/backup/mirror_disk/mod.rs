@@ -32,6 +32,8 @@ use std::sync::Arc;
 pub use layout::TOP_FOLDER;
 
 const MAX_REPORT: u64 = 1 << 20;
+/// How much of an archive is sent whose header or record cannot be read.
+const DAMAGED_HEAD: u64 = 16 << 10;
 const MAX_TITLE: usize = 255;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -40,6 +42,9 @@ pub struct SyncReport {
     pub folders: Vec<FolderReport>,
     /// The sources on the disk that this cluster does not mirror.
     pub others: Vec<SourceOnDisk>,
+    /// The mirrors that depend on disks, and for which this disk has nothing.
+    #[serde(default)]
+    pub absent: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -89,13 +94,16 @@ pub fn sync(client: &Client, path: &Path, assign: &[String], max_bytes: u64) -> 
         else {
             return;
         };
-        let is_shown = job::reader().is_none_or(|reader| reader.sees(access));
         let (path, message) =
-            if is_shown { (path, message) } else { ("a restricted folder", outcome.to_owned()) };
+            if is_shown(access) { (path, message) } else { ("a restricted folder", outcome.to_owned()) };
         report.folders.push(FolderReport { path: path.to_owned(), outcome: outcome.to_owned(), message });
     };
     for mirror in &mirrors {
-        note(&mirror.path, mirror.access.as_ref(), update_mirror(client, &disk, mirror));
+        let (done, access) = (update_mirror(client, &disk, mirror), mirror.access.as_ref());
+        if matches!(done, Ok(None)) && mirror.url.is_none() && !mirror.public && is_shown(access) {
+            report.absent.push(mirror.path.clone());
+        }
+        note(&mirror.path, access, done);
     }
     let size = |source: &SourceStatus| {
         Some(disk.top.child(&source.name).ok()??.parts().ok()?.iter().map(|(_, size)| size).sum::<u64>())
@@ -116,6 +124,10 @@ pub fn sync(client: &Client, path: &Path, assign: &[String], max_bytes: u64) -> 
             && sources.iter().all(|source| source.name != other.name)
     });
     Ok(report)
+}
+
+fn is_shown(access: Option<&FolderAccess>) -> bool {
+    job::reader().is_none_or(|reader| reader.sees(access))
 }
 
 fn sentence(failure: Failure) -> String {
@@ -152,10 +164,17 @@ fn import(client: &Client, folder: &Arc<DiskFolder>, path: &str) -> Outcome<Upda
             Failure::Transport(format!("unexpected answer to POST /mirror-imports: {error}"))
         })
     };
-    let mut archive = PartReader::new(folder.clone(), parts);
+    let mut archive = PartReader::new(folder.clone(), parts.clone());
     let mut next = || read_section(&mut archive).context("reading the disk");
-    let head =
-        Some([next()?, next()?].concat()).filter(|head| !head.is_empty()).unwrap_or_else(|| car::header(&[]));
+    let head = match next().and_then(|header| Ok([header, next()?].concat())) {
+        Ok(head) if head.is_empty() => car::header(&[]),
+        Ok(head) => head,
+        Err(error) => {
+            // The board records the damage for `mirror ls` and `overview` when it meets it too.
+            send(Box::new(PartReader::new(folder.clone(), parts).take(DAMAGED_HEAD)))?;
+            return Err(error.into());
+        }
+    };
     // The record alone tells whether the blocks are worth reading.
     let report = send(Box::new(Cursor::new(head.clone())))?;
     if report.outcome != UpdateOutcome::Incomplete {

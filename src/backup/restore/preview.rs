@@ -56,8 +56,11 @@ pub fn run(
         _ if saved.has_content() => SavedContent::Whole,
         _ => SavedContent::Absent,
     };
-    report.notes.extend(scope.removed.as_ref().map(|removed| removed.forecast().to_owned()));
-    report.add_tree(tree::merge(client, saved, scope, &content, rules)?.unwrap_or_default());
+    let merged = tree::merge(client, saved, scope, &content, rules)?.unwrap_or_default();
+    report
+        .notes
+        .extend(scope.removed.as_ref().map(|removed| removed.forecast(merged.has_shared_origin).to_owned()));
+    report.add_tree(merged);
     let accounts = permission.preview(client, saved, &mut report)?;
     report.tell_notes()?;
     if out.encoding == Encoding::Json {
@@ -112,14 +115,12 @@ fn plan_pins(
     {
         let pin = pin?;
         refused.insert(key(&pin.cid));
-        // A job's reader may not see every pin.
-        let label = if job::reader().is_some() { "a pin".to_owned() } else { pin.label() };
         report.missing.extend(
             plan.report
                 .failed
                 .iter()
                 .find(|failed| failed.index == index)
-                .map(|failed| format!("{label}: {}", failed.error)),
+                .map(|failed| super::refusal(&pin, failed.error.message())),
         );
     }
     report.missing.dedup();

@@ -114,12 +114,21 @@ impl RemovedMatch {
         Ok(found.map(|found| RemovedMatch { earlier, ..found }))
     }
 
-    pub fn forecast(&self) -> &'static str {
+    /// Why it stays in Removed, if it does. `is_shared` if strangers get what is in its folder.
+    pub fn reason_to_stay(&self, is_shared: bool) -> Option<&'static str> {
         if self.is_restricted {
-            "the backup has it only in Removed, and it returns there, because it was restricted: its readers can take it out"
+            Some("the backup has it only in Removed, and it returns there, because it was restricted: its readers can take it out")
         } else {
-            "the backup has it only in Removed; it returns there, and then to its folder if the quota allows"
+            is_shared.then_some(
+                "the backup has it only in Removed, and it returns there, because its folder is public, linked or offered: take it out if strangers may have it",
+            )
         }
+    }
+
+    pub fn forecast(&self, is_shared: bool) -> &'static str {
+        self.reason_to_stay(is_shared).unwrap_or(
+            "the backup has it only in Removed; it returns there, and then to its folder if the quota allows",
+        )
     }
 }
 

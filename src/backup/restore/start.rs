@@ -25,7 +25,12 @@ pub(super) fn origin_of(saved: Option<&SavedBackup>) -> TreeRules {
     let snapshot = saved.and_then(|saved| saved.manifest.as_ref()).map(|manifest| &manifest.snapshot);
     let (cluster, ancestors) =
         snapshot.map(|snapshot| (snapshot.cluster.clone(), snapshot.ancestors.clone())).unwrap_or_default();
-    TreeRules { cluster, ancestors, ..TreeRules::default() }
+    TreeRules {
+        cluster,
+        ancestors,
+        taken: snapshot.map(|snapshot| snapshot.taken.secs),
+        ..TreeRules::default()
+    }
 }
 
 /// See [`TreeRules::shared`].

@@ -69,16 +69,23 @@ pub fn finish(
 }
 
 /// Puts back what was asked for by its path, and was in Removed when the backup was made. A restricted entry
-/// stays there for its readers, because more people may read its folder by now.
-pub fn take_out_of_removed(client: &Client, scope: &RestoreScope, report: &mut RestoreReport) -> Outcome {
+/// stays there for its readers, because more people may read its folder by now. So does one whose folder `is_shared`.
+pub fn take_out_of_removed(
+    client: &Client,
+    scope: &RestoreScope,
+    is_shared: bool,
+    report: &mut RestoreReport,
+) -> Outcome {
     let Some(removed) = &scope.removed else { return Ok(()) };
     report.notes.extend((!removed.earlier.is_empty()).then(|| {
         format!("{} had been removed from it before; see Removed", counted(removed.earlier.len(), "item"))
     }));
-    let answer = (!removed.is_restricted)
+    let answer = removed
+        .reason_to_stay(is_shared)
+        .is_none()
         .then(|| client.call(&Method::POST, &format!("/removed/{:016x}", removed.id)));
     report.notes.push(match answer {
-        None => removed.forecast().to_owned(),
+        None => removed.forecast(is_shared).to_owned(),
         Some(Err(Failure::Api(refusal))) if refusal.code == 404 => return Ok(()),
         Some(Err(Failure::Api(refusal))) => {
             report.missing.push(format!("it stays in Removed: {}", refusal.message));

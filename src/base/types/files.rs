@@ -187,6 +187,9 @@ pub struct RewindReport {
     /// The number of steps and skipped paths that are not listed.
     #[serde(default)]
     pub unlisted: u64,
+    /// Whether something comes back although the folder, or one in it, is public, linked or offered.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub shared: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use pinfold_base::types::JobProgress;
 use pinfold_files::ChangeKind;
 use pinfold_state::backup_schedule::{BackupFindings, ScheduleRecord};
 use pinfold_state::tree::transfer::EntryRecord;
-use pinfold_state::tree::Viewer;
+use pinfold_state::tree::{EntryId, Viewer};
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -143,6 +143,9 @@ pub struct RestoreSummary {
     /// What cannot be restored.
     pub missing: Vec<String>,
     pub notes: Vec<String>,
+    /// The files whose content the backup lacks. The service adds those that the reader may see to `missing`.
+    #[serde(skip)]
+    pub damaged: Vec<EntryId>,
 }
 
 /// A [`MergeChange`](pinfold_files::MergeChange) with all its fields, as the encoding between peers needs it.

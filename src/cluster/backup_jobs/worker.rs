@@ -9,7 +9,7 @@ use pinfold_base::runtime;
 use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_state::backup_schedule::{FailedBackup, GoodBackup, ScheduleChange, ScheduleRecord, MAX_TEXT};
 use pinfold_state::codec::cut;
-use pinfold_state::tree::Viewer;
+use pinfold_state::tree::{Lookup as _, Tree, Viewer, ROOT};
 use pinfold_state::{version, Event};
 use smol::future::or;
 use std::sync::Arc;
@@ -22,6 +22,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// How long after a start a backup waits for its disk and for the other boards, which a power cut restarts
 /// too.
 const STARTUP_GRACE: Duration = Duration::from_secs(5 * 60);
+const MAX_NAMED_FILES: usize = 100;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A job that shows no progress for this long is aborted. Otherwise a hanging disk would never raise an
 /// alert.
@@ -149,8 +150,22 @@ impl JobWorker {
 
     async fn restore(&self, order: &RestoreOrder, reader: &Viewer, slot: &JobSlot) -> Result<RestoreSummary> {
         self.service.check_visible(order, reader).await?;
-        self.service.runner()?.restore(order, reader, slot.progress.clone()).await
+        let mut summary = self.service.runner()?.restore(order, reader, slot.progress.clone()).await?;
+        let (tree, reader) = (self.service.local.tree(), reader.clone());
+        runtime::unblock(move || {
+            name_damaged(&tree, &reader, &mut summary);
+            Ok(summary)
+        })
+        .await
     }
+}
+
+/// Lists the first damaged files that are in the tree where `reader` may see them. The summary counts all of them.
+fn name_damaged(tree: &Tree, reader: &Viewer, summary: &mut RestoreSummary) {
+    let paths = std::mem::take(&mut summary.damaged).into_iter().filter_map(|id| tree.path_to(id).ok()?);
+    let shown = paths.filter(|path| path.area() == ROOT && reader.sees(path.access()));
+    let lines = shown.take(MAX_NAMED_FILES).map(|path| format!("the saved content of {}", path.path()));
+    summary.missing.extend(lines);
 }
 
 async fn interruption<T>(slot: &JobSlot) -> Result<T> {

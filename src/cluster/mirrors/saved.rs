@@ -167,7 +167,7 @@ impl MirrorService {
         let SavedMirror { folder, settings, resolution, record, last_created, totals } = saved;
         if self.local.tree().node(folder)?.is_none() {
             return Err(Error::conflict(
-                "another folder has its name here: move that away, and restore again",
+                "its folder has not come back as it was: move away any other folder of that name, and restore again",
             ));
         }
         // The source sends again what is merely missing.

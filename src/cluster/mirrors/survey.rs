@@ -36,6 +36,8 @@ pub(super) struct Survey {
     pub awaited: u64,
     /// The bytes of the files that are not in the folder yet.
     pub new_bytes: u64,
+    /// The same, counted as their batches will count them, for the progress.
+    pub needed_bytes: u64,
     /// What is here of those files, counted as their batches count it.
     pub arrived_bytes: u64,
     /// What the mirror will count towards its limit with this version.
@@ -87,6 +89,8 @@ impl<'a> Surveyor<'a> {
                 };
             if seen.insert((file.cid.0, state)).await? {
                 self.survey.new_bytes = self.survey.new_bytes.saturating_add(bytes);
+                self.survey.needed_bytes =
+                    self.survey.needed_bytes.saturating_add(bytes.max(MIN_BLOCK_BYTES));
                 if self.holdings.lost.contains(&file.cid.0)
                     || self.holdings.only_removed.contains(file.cid.0)?
                 {

@@ -213,7 +213,7 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         let stored = upload.finish(index.content(), STAGED).await?;
         let mut survey = self.survey(index, &FingerprintSet::default()).await?;
         self.check_limit(survey.total_bytes)?;
-        let (stage, needed_bytes) = (MirrorStage::Receiving(random::id()?), survey.new_bytes);
+        let (stage, needed_bytes) = (MirrorStage::Receiving(random::id()?), survey.needed_bytes);
         self.commit(&stored.ops, &|mirror| {
             // After an older record of the same version, the newer one would count as news again.
             if offered.is_news || !mirror.resolution.ends_with(&offered.resolution) {

@@ -6,8 +6,13 @@ use crate::pins::claim_check::needs_pin;
 use crate::{unmarked, Files};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::runtime::boxed;
 use pinfold_base::types::PinMode;
-use pinfold_state::tree::{pin_of_part, Claim, Lookup as _, Node, Op, RestoreLookup as _, StoredCid};
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::{
+    pin_of_part, Claim, Entry, Lookup as _, Node, Op, RestoreLookup as _, StoredCid, REMOVED,
+};
 use pinfold_state::Pin;
 
 impl TreeMerge {
@@ -59,6 +64,31 @@ impl TreeMerge {
             }))?);
         }
         Ok(ops)
+    }
+
+    /// Marks a pin that this restore has brought back as private, if what has taken its place since is private:
+    /// a pruned pin, the pin of the `present` entry, or that of a later version under the same name.
+    #[boxed]
+    pub(super) async fn keep_private(&mut self, saved: &Entry, present: Option<&Node>) -> Result<()> {
+        let tree = self.files.tree.clone();
+        let keeper = saved.keeper.filter(|_| !self.rules.dry_run && saved.size > 0);
+        let Some(pin) = self.pin(keeper)?.filter(|pin| pin.mark().is_none()) else { return Ok(()) };
+        if tree.restore_claim(&pin.cid)?.is_none() {
+            return Ok(());
+        }
+        let named = match &self.level().place {
+            MergeTarget::At(folder) if folder.id != REMOVED => {
+                tree.child(folder.id, &Name::new(&saved.name)?.key)?
+            }
+            _ => None,
+        };
+        for entry in present.into_iter().chain(&named).map(|node| &*node.entry).chain([saved]) {
+            if self.files.keeper_of(entry)?.is_some_and(|now| now.mark() == Some(false)) {
+                let marking = PublicChange::MarkPin(StoredCid(pin.cid), false);
+                return self.files.service.network.change_publicity(marking).await;
+            }
+        }
+        Ok(())
     }
 
     fn pin(&self, cid: Option<StoredCid>) -> Result<Option<Pin>> {

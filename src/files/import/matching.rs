@@ -73,16 +73,20 @@ impl Files {
     /// own account first.
     pub(super) fn namesakes(&self, rules: &TreeRules) -> Result<Vec<String>> {
         let local = &self.service.local;
-        if !rules.no_accounts && !self.is_own_backup(rules)? {
+        let is_own = self.is_own_backup(rules)?;
+        if !rules.no_accounts && !is_own {
             return Ok(Vec::new());
         }
         let mut namesakes = Vec::new();
-        for user in local.accounts().roster()?.users.keys() {
+        for (user, account) in &local.accounts().roster()?.users {
             let created = self.home(user)?.map(|home| home.created);
             let mut saved = rules.homes.iter().filter(|(owner, _)| owner == user).peekable();
-            if saved.peek().is_some() && saved.all(|(_, then)| Some(*then) != created) {
-                namesakes.push(user.clone());
-            }
+            let is_namesake = match saved.peek() {
+                Some(_) => saved.all(|(_, then)| Some(*then) != created),
+                // A backup from another machine lacks other users' private folders.
+                None => is_own && rules.taken.is_some_and(|taken| account.created > taken),
+            };
+            namesakes.extend(is_namesake.then(|| user.clone()));
         }
         Ok(namesakes)
     }

@@ -70,6 +70,8 @@ pub struct TreeRules {
     pub homes: Vec<(String, i64)>,
     /// The ids of the backup's marked entries, links and [offers](offer_id). Commands before 0.28 do not say.
     pub shared: Option<Vec<EntryId>>,
+    /// When the backup was made, in seconds since 1970. Commands before 0.31 do not say.
+    pub taken: Option<i64>,
 }
 
 #[derive(Deserialize)]
@@ -156,6 +158,8 @@ struct TreeMerge {
     /// Users who share only their name with an account in the backup.
     namesakes: Vec<String>,
     sharing: sharing::LaterSharing,
+    /// See [`TreeReport::has_shared_origin`].
+    has_shared_origin: bool,
     levels: Vec<FolderLevel>,
     queue: CommitQueue,
     /// Maps saved folder ids to current ones, where they differ.
@@ -180,6 +184,7 @@ impl Files {
         let files = self.service.view(Principal::board());
         let mut merge = Box::new(TreeMerge {
             sharing: sharing::LaterSharing::find(&files, rules.shared.as_deref())?,
+            has_shared_origin: false,
             namesakes: files.namesakes(&rules)?,
             queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
             reader,
@@ -227,6 +232,10 @@ impl TreeMerge {
         }
         self.adapt(&mut saved.record);
         self.apply_later_restrictions(&mut saved.record)?;
+        if let Some(origin) = saved.record.entry.origin.as_deref().filter(|_| !self.has_shared_origin) {
+            // In doubt, an item stays in Removed.
+            self.has_shared_origin = self.sharing.covers_origin(&self.files.tree, origin) != Ok(false);
+        }
         self.restore(saved, true).await
     }
 
@@ -299,12 +308,13 @@ impl TreeMerge {
     }
 
     async fn place(&mut self, mut saved: SavedEntry, level: &mut FolderLevel, may_defer: bool) -> Result<()> {
-        if has_expired(&mut saved.record) {
+        if self.has_expired(&mut saved.record)? {
             self.queue.report_change(MergeChange::new(ChangeKind::Expired, &level.path));
             return self.note_gap().await;
         }
         let MatchedName { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
         let entry = &saved.record.entry;
+        self.keep_private(entry, twin.as_ref().or(known.as_ref().map(|known| &known.node))).await?;
         let elsewhere = known.as_ref().filter(|known| known.area() == ROOT || level.is_removed);
         let has_moved = |known: &&NodePath| {
             let is_in_place =
@@ -367,6 +377,19 @@ impl TreeMerge {
         }
         level.place = MergeTarget::At(Box::pin(self.create(saved, &to, name, change)).await?);
         Ok(())
+    }
+
+    /// Whether an added entry has already expired. One that is only presumed to be added loses its expiry
+    /// instead, and one that is still in the tree keeps its present expiry.
+    fn has_expired(&self, record: &mut EntryRecord) -> Result<bool> {
+        let Claim::Added(added) = &mut record.claim else { return Ok(false) };
+        if added.expires.take_if(|end| *end <= Timestamp::now().secs).is_none() || added.is_presumed {
+            return Ok(false);
+        }
+        let is_live = |known: &NodePath| known.area() == ROOT && known.node.created == record.entry.created;
+        let Some(live) = self.files.tree.path_to(record.entry.id)?.filter(is_live) else { return Ok(true) };
+        added.expires = live.node.terms.claim.added().and_then(|present| present.expires);
+        Ok(false)
     }
 
     /// The destination of the innermost level. Creates any vacant folders on its path.
@@ -548,7 +571,11 @@ impl TreeMerge {
                 self.files.commit(ops).await?;
             }
         }
-        Ok(TreeReport { folders: self.folders.into_iter().collect(), ..self.queue.finish().await? })
+        Ok(TreeReport {
+            folders: self.folders.into_iter().collect(),
+            has_shared_origin: self.has_shared_origin,
+            ..self.queue.finish().await?
+        })
     }
 }
 
@@ -559,14 +586,6 @@ impl FolderLevel {
             &self.path,
         )
     }
-}
-
-/// Whether an added entry has already expired. One that is only presumed to be added loses its expiry
-/// instead.
-fn has_expired(record: &mut EntryRecord) -> bool {
-    let Claim::Added(added) = &mut record.claim else { return false };
-    let now = Timestamp::now().secs;
-    added.expires.take_if(|end| *end <= now).is_some() && !added.is_presumed
 }
 
 /// A substitute for a folder that has moved or is only partly restored.

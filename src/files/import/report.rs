@@ -22,6 +22,9 @@ pub struct TreeReport {
     pub hidden: u64,
     /// The saved and current id of each folder whose id has changed.
     pub folders: Vec<(EntryId, EntryId)>,
+    /// Whether an item in Removed came from a folder that is public, linked or offered now.
+    #[serde(default)]
+    pub has_shared_origin: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

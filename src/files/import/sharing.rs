@@ -2,8 +2,9 @@
 
 use crate::Files;
 use pinfold_base::error::Result;
+use pinfold_base::input::path::TreePath;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
-use pinfold_state::tree::{Entry, EntryId, NodePath, LINKED};
+use pinfold_state::tree::{Entry, EntryId, Lookup as _, NodePath, RemovalOrigin, Tree, LINKED};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -57,7 +58,46 @@ impl LaterSharing {
         let is_offered = self.offered.contains(&present.id) && !self.saved.contains(&offer_id(saved.id));
         let has_it_all =
             saved.content.is_some() && saved.content == present.content && saved.size == present.size;
-        saved.is_folder() && !has_it_all && (is_marked || is_offered || self.linked.contains(&present.id))
+        let is_linked = self.linked.contains(&present.id)
+            || self.linked_before.contains(&present.id) && present.id != saved.id;
+        saved.is_folder() && !has_it_all && (is_marked || is_offered || is_linked)
+    }
+
+    /// Whether strangers would get an item that is taken out of Removed. Its folder may be gone, or have moved.
+    pub fn covers_origin(&self, tree: &Tree, origin: &RemovalOrigin) -> Result<bool> {
+        if self.shared().next().is_none() {
+            return Ok(false);
+        }
+        let mut by_path = tree.root()?;
+        for name in TreePath::parse(&origin.path)?.0 {
+            let Some(next) = tree.child(by_path.node.id, &name.key)?.filter(|next| next.is_folder()) else {
+                break;
+            };
+            by_path = by_path.down(next);
+        }
+        Ok(self.covers(&by_path) || tree.path_to(origin.folder)?.is_some_and(|folder| self.covers(&folder)))
+    }
+
+    fn shared(&self) -> impl Iterator<Item = EntryId> + '_ {
+        [&self.marked, &self.linked, &self.linked_before, &self.offered].into_iter().flatten().copied()
+    }
+}
+
+impl Files {
+    /// Whether strangers get what is in a folder, or in one below it that the viewer sees. Blocks.
+    pub(crate) fn has_shared_part(&self, folder: &NodePath) -> Result<bool> {
+        let sharing = LaterSharing::find(self, Some(&[]))?;
+        for id in sharing.shared() {
+            let is_inside = |shared: NodePath| {
+                shared.node.is_folder()
+                    && self.principal.sees(shared.access())
+                    && shared.nodes().any(|above| above.id == folder.node.id)
+            };
+            if self.tree.path_to(id)?.is_some_and(is_inside) {
+                return Ok(true);
+            }
+        }
+        Ok(sharing.covers(folder))
     }
 }
 

@@ -9,8 +9,8 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, Error, Result};
 use pinfold_state::tree::{
-    EntryId, Lookup as _, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep, StoredCid,
-    Viewer, MAX_HIDDEN,
+    EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep,
+    StoredCid, Tree, Viewer, MAX_HIDDEN,
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,17 @@ pub struct SavedFingerprints {
 /// What [`RestoreStep::NoteShared`] calls the mark of a pin.
 pub fn mark_id(cid: &Cid) -> u64 {
     derived_id("mark", &cid.to_string())
+}
+
+/// The next claims of restores, each with whether entries need only parts of its pin. Blocks.
+fn claims_after(tree: &Tree, after: Option<&Cid>) -> Result<Vec<(Cid, RestoreClaim, bool)>> {
+    let can_note = tree.speaks(version::RESTORED_DELETIONS)?;
+    let judged = |(cid, claim): (Cid, RestoreClaim)| {
+        let is_whole =
+            |path: NodePath| Ok(path.node.cid() == Some(cid) || path.node.preview == Some(StoredCid(cid)));
+        Ok((cid, claim, can_note && tree.needs(&cid)? && !tree.any_user(&cid, is_whole)?))
+    };
+    tree.restore_claims(after, Command::MAX_BATCH)?.into_iter().map(judged).collect()
 }
 
 impl Files {
@@ -114,11 +125,10 @@ impl Files {
         let (mut after, mut batch, mut has_released) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();
-            let page =
-                runtime::unblock(move || tree.restore_claims(after.as_ref(), Command::MAX_BATCH)).await?;
-            let Some((last, _)) = page.last() else { break };
+            let page = runtime::unblock(move || claims_after(&tree, after.as_ref())).await?;
+            let Some((last, ..)) = page.last() else { break };
             after = Some(*last);
-            for (cid, claim) in page.into_iter().filter(|(_, claim)| claim.restore == id) {
+            for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 let pin = || self.service.local.find(&cid);
                 if !self.tree.needs(&cid)? {
                     pin()?.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
@@ -131,7 +141,10 @@ impl Files {
                     self.push(&mut batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await?;
                 }
                 has_released = true;
-                self.push(&mut batch, vec![Op::Restore(RestoreStep::Release(id, StoredCid(cid)))]).await?;
+                // What has not come back may be private by now, so the pin is not shared before its review.
+                let noting = is_partial.then_some(Op::DeletedFiles(StoredCid(cid)));
+                let release = Op::Restore(RestoreStep::Release(id, StoredCid(cid)));
+                self.push(&mut batch, noting.into_iter().chain([release]).collect()).await?;
             }
         }
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(has_released.then_some(Op::Review)));

@@ -8,7 +8,7 @@ use pinfold_base::types::UnpinOutcome;
 use pinfold_peer::pins::update::succeeds_plain_pin;
 use pinfold_state::public::PublicChange;
 use pinfold_state::replacement::{replaced_pins, ReplacedClaim, Replacement};
-use pinfold_state::tree::{ClaimEnd, Lookup as _, Node, NodePath, StoredCid, Viewer, ROOT};
+use pinfold_state::tree::{ClaimEnd, Lookup as _, Node, NodePath, StoredCid, ROOT};
 use pinfold_state::{mark_in, version, Pin, PinRequest};
 
 impl Files {
@@ -47,6 +47,23 @@ impl Files {
         self.end_added(old, None, ending, &mut UnpinOutcome::default()).await.map(drop)
     }
 
+    /// Refuses what [`Files::unpin_for`] would refuse. Call it before `successor` gets the options of `old`.
+    #[boxed]
+    pub async fn check_replacing(&self, old: Cid, successor: Cid) -> Result<()> {
+        self.principal.check_admin("unpin")?;
+        self.service.local.catch_up().await?;
+        self.check_ending(old).await?;
+        let local = &self.service.local;
+        let is_repeated = local.find(&successor)?.is_some_and(|pin| succeeds_plain_pin(&pin, old));
+        if !is_repeated
+            && local.find(&old)?.is_some_and(|pin| pin.is_only_filed())
+            && self.added(old).await?.is_empty()
+        {
+            return self.check_no_file_has(old).await;
+        }
+        Ok(())
+    }
+
     /// An update that is repeated or corrected is about the claim that the first one has replaced, and must
     /// not end the next. Returns whether this is such an update.
     async fn redirect_replaced(&self, old: Cid, successor: Cid) -> Result<bool> {
@@ -71,7 +88,11 @@ impl Files {
                 claims.push(claim);
             }
         }
-        for claim in claims.iter().filter(|claim| claim.successor != successor) {
+        // The other claims then come from other updates.
+        if claims.iter().any(|claim| claim.successor == successor) {
+            return Ok(true);
+        }
+        for claim in &claims {
             self.service
                 .pins
                 .commit_replacement(old, ReplacedClaim::Request(claim.id.id), successor, None)
@@ -128,19 +149,11 @@ impl Files {
         Ok(claims)
     }
 
-    /// Whether the entry of a claim is restricted, even if only since it was replaced. The claim must then not
-    /// outlast the entry, which alone records its readers.
-    pub(crate) fn is_hidden_claim(&self, claim: &Replacement) -> Result<bool> {
-        let entry = claim.entry.map_or(Ok(None), |id| self.tree.path_to(id))?;
-        let access = entry.map_or(Ok(None), |path| self.tree.access(&path))?;
-        Ok(claim.is_hidden || !Viewer::Other.sees(access.as_ref()))
-    }
-
     /// Call this before a replaced entry is deleted for good. Its claim ends if the user `has_named` the
     /// entry. If Removed is merely emptied, the claim stays, but in private, unless it is hidden.
     pub(crate) async fn withdraw_replaced(&self, entry: &Node, has_named: bool) -> Result<()> {
         for claim in self.claims_for(entry)? {
-            let withdrawn = if has_named || self.is_hidden_claim(&claim)? {
+            let withdrawn = if has_named || claim.is_hidden_in(&self.tree)? {
                 self.service.pins.end_request(claim.id).await
             } else {
                 self.unpublish_replaced(claim.id.cid).await

@@ -36,7 +36,10 @@ impl Files {
             requests: ended.as_ref().map_or(0, |old| old.requests.len()),
             ..UnpinOutcome::default()
         };
-        if !pin {
+        // The claim of a replaced plain pin stands for that pin.
+        let was_replaced_pin =
+            ended.iter().flat_map(Pin::replacements).any(|claim| claim.entry.is_none() && !claim.is_programs);
+        if !pin && !was_replaced_pin {
             let found = self.end_added(cid, name, ClaimEnd::Unpin, &mut outcome).await?;
             if !found && ended.is_none() {
                 self.check_no_file_has(cid).await?;

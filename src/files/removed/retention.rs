@@ -261,7 +261,7 @@ impl Files {
     /// An older version stays until what replaced it has its copies.
     pub(crate) async fn is_dispensable(&self, origin: &RemovalOrigin, node: &Node) -> Result<bool> {
         for claim in self.claims_for(node)? {
-            if self.is_hidden_claim(&claim)? {
+            if claim.is_hidden_in(&self.tree)? {
                 return Ok(false);
             }
         }

@@ -4,6 +4,7 @@ use super::access::audited;
 use crate::{Files, WriteTarget};
 use cid::Cid;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{PublicScope, PUBLIC_KEY};
@@ -68,6 +69,23 @@ impl Files {
         }
         self.audit(&marking(&audited(&what.path(), what.access()), public)).await;
         Ok(())
+    }
+
+    /// Keeps an entry from boards that may later share everything. Returns a note if no mark can do that.
+    #[boxed]
+    pub async fn mark_private(&self, what: &NodePath) -> Result<Option<String>> {
+        self.mark(what, false).await?;
+        let is_common = Viewer::Other.sees(what.access()) && !self.is_mirrored(what)?;
+        let Some(node) = self.tree.node(what.node.id)?.filter(|_| is_common) else { return Ok(None) };
+        // All empty files share one pin.
+        let Some(cid) = node.own_pin().filter(|_| node.is_folder() || node.size > 0) else {
+            return Ok(Some(here(
+                "it has no pin of its own to carry that mark, so `pinfold public --all` would share it: move it to a \
+                 restricted folder first",
+            )));
+        };
+        self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
+        Ok(None)
     }
 
     async fn unmark(&self, what: &NodePath) -> Result<()> {
@@ -168,6 +186,30 @@ impl Files {
             added.metadata.entry(PUBLIC_KEY.to_owned()).or_insert_with(|| false.to_string());
         }
         Ok(())
+    }
+
+    /// The operation that must precede `ops` if they replace a folder that has a private file. Applying sees
+    /// only the mark of the replaced entry itself, since it cannot walk a folder.
+    #[boxed]
+    pub(crate) async fn noting_private_files(&self, ops: &[Op]) -> Result<Option<Op>> {
+        let replaced = ops.iter().find_map(|op| match op {
+            Op::Remove { what, replaced: true } => Some(what.id),
+            _ => None,
+        });
+        let old = replaced.map(|id| self.tree.node(id)).transpose()?.flatten();
+        let Some(old) = old.filter(|old| old.is_folder() && old.own_pin().is_none()) else { return Ok(None) };
+        if !self.tree.speaks(version::ENDING_LINKS)? {
+            return Ok(None);
+        }
+        let (mut nodes, mut last_keeper) = (runtime::unblocked(self.tree.walk(old.id)), None);
+        while let Some((_, node)) = nodes.try_next().await? {
+            if std::mem::replace(&mut last_keeper, node.keeper) != node.keeper
+                && self.keeper_of(&node)?.is_some_and(|pin| pin.mark() == Some(false))
+            {
+                return Ok(Some(Op::ReplacesPrivate(old.line)));
+            }
+        }
+        Ok(None)
     }
 
     fn is_marked_for_files(&self, cid: &Cid) -> Result<bool> {

@@ -116,6 +116,20 @@ impl Files {
         if is_added && folder.node.terms.claim.added().is_some() {
             self.service.pins.lift_expiry(cid).await?;
         }
-        Ok(())
+        self.check_boards_answer(folder)
+    }
+
+    /// A merge that sends nothing must not succeed where the same upload would be refused.
+    fn check_boards_answer(&self, folder: &NodePath) -> Result<()> {
+        let consensus = self.service.local.consensus();
+        let answering =
+            consensus.members().iter().filter(|member| !member.witness && consensus.answers(member)).count();
+        match folder.min_boards().filter(|min| answering < usize::from(*min)) {
+            None => Ok(()),
+            Some(min) => Err(Error::full(format!(
+                "uploads to this folder wait for {min} boards, but only {answering} can be reached: bring the others \
+                 back, or lower the number with `copies --min`"
+            ))),
+        }
     }
 }

@@ -390,7 +390,7 @@ impl Reply {
         let mut all = BytesMut::new();
         while let Some(chunk) = self.chunk(deadline.saturating_duration_since(Instant::now())).await? {
             if all.len() + chunk.len() > max {
-                return Err(Error::ipfs(format!(
+                return Err(Error::too_large(format!(
                     "the IPFS daemon at {} answered {} with more than {max} bytes; is this Kubo's RPC API?",
                     self.client.shown,
                     name_of(&self.path)
@@ -405,7 +405,10 @@ impl Reply {
     /// The whole body as one JSON value.
     pub(super) async fn json<T: DeserializeOwned>(self, limit: Duration) -> Result<T> {
         let (client, path) = (self.client.clone(), self.path.clone());
-        let bytes = self.bytes(MAX_JSON, limit).await?;
+        // A block can be too large, but such an answer is the daemon's fault.
+        let blame =
+            |error: Error| if error.kind() == Kind::TooLarge { Error::ipfs(error.message()) } else { error };
+        let bytes = self.bytes(MAX_JSON, limit).await.map_err(blame)?;
         serde_json::from_slice(&bytes).map_err(|e| client.nonsense(&path, &bytes, &e))
     }
 

@@ -452,6 +452,14 @@ impl Ipfs for Kubo {
         self.verify_copy(cid, mode).await
     }
 
+    async fn serves_blocks(&self) -> Result<bool> {
+        self.serves_its_blocks().await
+    }
+
+    async fn has_damaged_links(&self, cid: &Cid) -> Result<bool> {
+        self.find_damaged_links(cid).await
+    }
+
     async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         if self.pin_state(&request.cid).await? != IpfsPin::Unpinned {
             let _dials = self.dial_providers(&request.providers);

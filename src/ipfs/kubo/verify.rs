@@ -8,6 +8,7 @@
 use super::http::arg;
 use super::Kubo;
 use crate::embedded::DagWalk;
+use crate::unixfs::hash::RAW;
 use crate::{Block, Damage, Ipfs, IpfsPin, PinProgress};
 use bytes::Bytes;
 use cid::Cid;
@@ -24,8 +25,6 @@ const MAX_REMEMBERED: usize = 10_000;
 /// Blocks that nobody has, and that a repair goes past. Each takes a whole `pin_timeout`.
 const MAX_SKIPPED: usize = 16;
 const READS_AT_ONCE: usize = 4;
-/// The errors of the operating system with which Kubo fails to read a block that may be intact.
-const READ_FAILURES: [&str; 2] = ["permission denied", "input/output error"];
 /// Kubo calls every block corrupt that it cannot return. Only this reason shows that it is.
 const HASH_MISMATCH: &str = "different hash than requested";
 
@@ -42,10 +41,6 @@ enum BlockState {
     Damaged,
     /// It may be intact, so it must not be dropped.
     Unreadable(Error),
-}
-
-fn is_read_failure(error: &Error) -> bool {
-    error.kind() == Kind::Ipfs && READ_FAILURES.iter().any(|failure| error.message().contains(failure))
 }
 
 impl Kubo {
@@ -70,6 +65,26 @@ impl Kubo {
             }
         }
         Ok(true)
+    }
+
+    /// See [`Ipfs::has_damaged_links`].
+    pub(super) async fn find_damaged_links(&self, root: &Cid) -> Result<bool> {
+        let mut walk = DagWalk::new();
+        walk.begin(*root);
+        while let Some(cid) = walk.next_unvisited() {
+            // A raw block has no links. Kubo itself stops at a block that it lacks or cannot read.
+            let state = if cid.codec() == RAW { continue } else { self.stored(&cid).await };
+            match state {
+                Ok(BlockState::Whole(block)) => _ = walk.arrived(&cid, &block),
+                Ok(BlockState::Damaged) => {
+                    self.report_damaged(root).await;
+                    return Ok(true);
+                }
+                Err(error) if error.kind() != Kind::TooLarge => return Err(error),
+                Ok(BlockState::Missing | BlockState::Unreadable(_)) | Err(_) => {}
+            }
+        }
+        Ok(false)
     }
 
     /// Has the daemon fetch every block of a DAG that it lacks or has damaged.
@@ -118,8 +133,10 @@ impl Kubo {
             for (block, state) in some.iter().zip(states) {
                 match state {
                     Ok(BlockState::Damaged) => damaged.push(block.clone()),
-                    Ok(BlockState::Unreadable(error)) => return Err(error),
                     // Not every service returns its blocks.
+                    Ok(BlockState::Unreadable(error)) if self.serves_its_blocks().await == Ok(true) => {
+                        return Err(error)
+                    }
                     Ok(_) | Err(_) => {}
                 }
             }
@@ -133,7 +150,7 @@ impl Kubo {
     /// Whether the daemon's copies can be verified block by block. A lower cluster spreads blocks over its
     /// peers and scrubs them itself, and some services implement only the pinning calls. For those, the pin
     /// is the only evidence.
-    async fn serves_its_blocks(&self) -> Result<bool> {
+    pub(super) async fn serves_its_blocks(&self) -> Result<bool> {
         /// The empty block, inlined: every daemon has it.
         const EMPTY: &str = "bafkqaaa";
         let limit = self.config.ipfs_request_timeout;
@@ -149,7 +166,8 @@ impl Kubo {
             Ok(block) => Ok(BlockState::Whole(block)),
             Err(error) if error.kind() == Kind::NotFound => Ok(BlockState::Missing),
             Err(error) if error.kind() == Kind::Corrupt => Ok(BlockState::Damaged),
-            Err(error) if is_read_failure(&error) => Ok(BlockState::Unreadable(error)),
+            // The daemon has answered, but not with the block.
+            Err(error) if error.kind() == Kind::Ipfs => Ok(BlockState::Unreadable(error)),
             Err(error) => Err(error),
         }
     }

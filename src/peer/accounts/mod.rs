@@ -72,8 +72,12 @@ impl Accounts {
 
     /// The hash of the password of a link that has one.
     pub fn link_password(&self, link: u64) -> Result<String> {
-        let hash =
-            self.roster()?.rights.link_passwords.get(&link).and_then(|password| self.vault.get(password));
+        let Some(password) = self.roster()?.rights.link_passwords.get(&link).copied() else {
+            return Err(Error::not_found(
+                "this link's password was not stored or restored: ask for a new link",
+            ));
+        };
+        let hash = self.vault.get(&password);
         hash.ok_or_else(|| missing("this link's password", "`pinfold share`"))
     }
 

@@ -8,11 +8,11 @@ use pinfold_base::sorting::SharedSort as _;
 use pinfold_base::types::PublicScope;
 use pinfold_ipfs::PinTask;
 use pinfold_public::PublicRoot;
-use pinfold_state::tree::mirrors::MirrorLookup as _;
+use pinfold_state::tree::mirrors::{MirrorLookup as _, Mirroring};
 use pinfold_state::tree::{
-    deleted_files, Lookup as _, RestoreLookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT,
+    deleted_files, Lookup as _, NodePath, RestoreLookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT,
 };
-use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
+use pinfold_state::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinType};
 
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
     }
 }
 
-/// Whether a pin is in use, and keeps nothing that is private or only in Removed. Mirrors have no say.
+/// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed. Mirrors have no say.
 fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
     let mirroring = tree.mirroring()?;
@@ -75,7 +75,10 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         if mirroring.covers(&node_path) {
             return Ok(false);
         }
-        let is_in_use = [ROOT, LINKED].contains(&node_path.area());
+        // A link that has ended with its user or token is discarded only later.
+        let is_open_link =
+            node_path.area() == LINKED && node_path.top().is_some_and(|link| link.expires != Some(0));
+        let is_in_use = node_path.area() == ROOT || is_open_link;
         is_used |= is_in_use;
         is_used_whole |= is_in_use && node_path.node.cid() == Some(pin.cid);
         if node_path.remnant().is_some() {
@@ -84,13 +87,34 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref()))
     })?;
-    Ok(!has_private
-        && (pin.has_open_claim_in(tree)?
-            || is_used_whole
-            || is_used
-                && !has_removed
-                && !deleted_files::are_in(tree, &pin.cid)?
-                && tree.restore_claim(&pin.cid)?.is_none()))
+    if !has_private && pin.has_open_claim_in(tree)? {
+        return Ok(true);
+    }
+    let is_shared = if has_private {
+        is_whole_in_common_folder(pin, tree, &mirroring)?
+    } else {
+        is_used_whole || is_used && !has_removed && !deleted_files::are_in(tree, &pin.cid)?
+    };
+    // A folder that is being restored has its CID before it is known which of its files come back.
+    Ok(is_shared && tree.restore_claim(&pin.cid)?.is_none())
+}
+
+/// Whether everybody may read all of a pin, whoever keeps a private copy of it. Only its added entries and its
+/// first others are looked at, since a private folder's pin may have a million.
+fn is_whole_in_common_folder(pin: &Pin, tree: &Tree, mirroring: &Mirroring) -> Result<bool> {
+    let is_common = |path: &NodePath| {
+        path.area() == ROOT
+            && path.node.cid() == Some(pin.cid)
+            && Viewer::Other.sees(path.access())
+            && !mirroring.covers(path)
+    };
+    let added = tree.added_index(&pin.cid)?.into_iter().map(|(id, _)| id);
+    for id in added.chain(tree.users(&pin.cid, None, Command::MAX_BATCH)?) {
+        if tree.path_to(id)?.as_ref().is_some_and(is_common) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary

@@ -13,10 +13,10 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use pinfold_state::private_garbage::last_private_garbage;
-use pinfold_state::{Pin, PinReader, PinType};
+use pinfold_state::{Pin, PinMode, PinReader, PinType};
 use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -144,6 +144,7 @@ impl PinService {
         // Its owner may have removed a pin since the last comparison.
         let (found, differences) = async_channel::bounded(PAGE);
         futures::future::join(self.local.tracker().sync_all(found), differences.count()).await.0?;
+        self.check_links().await?;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
         let turn = self.uploads.try_write_arc().ok_or_else(|| {
             Error::conflict("an upload to this peer's IPFS daemon is in progress: collect garbage afterwards")
@@ -174,6 +175,31 @@ impl PinService {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         while self.has_any(filter).await? && Instant::now() < deadline {
             runtime::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Kubo follows links without hashing their blocks, so it would collect all files below a folder block that a
+    /// power cut has left empty.
+    #[boxed]
+    async fn check_links(&self) -> Result<()> {
+        let local = &self.local;
+        if !local.ipfs.serves_blocks().await? {
+            return Ok(());
+        }
+        let mut pages = local.pages_of_pins(PAGE, |pins| pins);
+        while let Some(pins) = pages.try_next().await? {
+            let checks = pins.into_iter().filter(|pin| pin.mode == PinMode::Recursive).map(|pin| async move {
+                if local.tracker().may_have_had(&pin.cid.to_bytes())? && local.ipfs.has_damaged_links(&pin.cid).await? {
+                    return Err(Error::conflict(here(format!(
+                        "nothing was collected, because a block of {} is damaged, and the IPFS daemon would drop all below \
+                         it: try again after its repair, or remove what `pinfold ls --lost` lists",
+                        pin.cid
+                    ))));
+                }
+                Ok(())
+            });
+            futures::stream::iter(checks).buffer_unordered(PINS_AT_ONCE).try_collect::<()>().await?;
         }
         Ok(())
     }
@@ -248,10 +274,11 @@ impl PinService {
         {
             return Ok(false);
         }
-        // A nested cluster acting as the daemon serves no blocks, and has its own guard.
         let has_part = match self.placement.has_part_of(pin.cid).await {
             Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Timeout) => return Err(error),
-            answer => answer == Ok(true),
+            // A nested cluster acting as the daemon serves no blocks, and has its own guard.
+            Err(_) => local.ipfs.serves_blocks().await?,
+            Ok(has_part) => has_part,
         };
         Ok(has_part && local.ipfs.pin_state(&pin.cid).await? == IpfsPin::Unpinned)
     }

@@ -217,12 +217,8 @@ impl PinService {
             }
             return self.release(claim.id).await.map(|()| None);
         }
-        let Some(next) = next else {
-            let is_empty = before.hopeful == 0
-                && self.never_arrived(&old, before).await?
-                && self.is_on_no_board(&old).await;
-            return Ok(is_empty.then_some(old));
-        };
+        // The first version stays even if no board seems to have it: a disk with its blocks may come back.
+        let Some(next) = next else { return Ok(None) };
         if !self.never_arrived(&new, after).await? || after.hopeful > 0 && !self.is_on_no_board(&new).await {
             return Ok(None);
         }

@@ -67,6 +67,8 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
     // With invalid options, fall back to a full upload so that the board reports the error.
     let options = Query::parse(&request.query.on("")[1..]).and_then(|query| add_options(&query));
     let Some(options) = options.ok().filter(|options| !options.pin.is_public()) else { return Ok(None) };
+    let given = &options.import;
+    let chooses_cids = given.cid_version.is_some() || given.hash.is_some() || given.raw_leaves.is_some();
     let Ok(import) = options.import.or(first.head.import.clone()).settle() else {
         return Ok(None);
     };
@@ -77,6 +79,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
         rules: request.rules,
         import,
         is_quick: request.args.quick,
+        chooses_cids,
         hashed: progress.counter(),
         stored,
         to_send,

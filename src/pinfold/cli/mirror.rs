@@ -241,6 +241,9 @@ pub(super) fn sync(ctl: &mut Ctl<'_>, args: &commands::MirrorSync) -> Outcome {
             .is_empty()
             .then(|| "The disk has nothing for this cluster, and no folder is assigned to it.".to_owned()),
     );
+    lines.extend(report.absent.iter().map(|path| {
+        format!("{}: not changed, because its source has not written to this disk", raw::shown(path))
+    }));
     lines.extend(
         args.assign
             .first()

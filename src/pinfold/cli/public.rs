@@ -146,11 +146,13 @@ fn show(peer: &OwnApi, encoding: Encoding) -> Outcome {
 fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome {
     let mut state = if public { "public" } else { "private" }.to_owned();
     let mut result = json!({ "what": what, "public": public });
+    let mut notes: Vec<String> = Vec::new();
     if let Ok(cid) = content::cid(what) {
         peer.send(if public { &Method::POST } else { &Method::DELETE }, &format!("/public/{cid}"))?;
     } else {
         let file = address(&tree_path(what)?);
-        peer.send_body(&Method::PATCH, &file, &json!({ "public": public }))?;
+        let changed = peer.send_body(&Method::PATCH, &file, &json!({ "public": public }))?;
+        notes = serde_json::from_value(changed["notes"].clone()).unwrap_or_default();
         if public {
             let stat: FileStat = peer.typed(&Method::GET, &format!("{file}?format=stat&cid=true"))?;
             state += &format!(": /ipfs/{}", plain(&stat.info.cid));
@@ -159,6 +161,7 @@ fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome 
     }
     writeln!(encoding.text_out(), "{} is marked {state}", shown(what))?;
     encoding.print_json(&result)?;
+    notes.iter().try_for_each(|note| writeln!(stderr(), "{}", plain(note)))?;
     if public && public_boards(peer)?.is_empty() {
         writeln!(
             stderr(),

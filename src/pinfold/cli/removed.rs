@@ -154,7 +154,7 @@ impl Ctl<'_> {
         let mut query = Query::default();
         query.add("to", &to.to_string());
         query.switch("dry-run", args.dry_run);
-        let (RewindReport { restored, removed, steps, skipped, unlisted }, value) =
+        let (RewindReport { restored, removed, steps, skipped, unlisted, shared }, value) =
             self.client.ask(&Method::POST, &query.on(&format!("/rewind{}", path.escaped())))?;
         let total = match args.dry_run {
             true => format!(
@@ -170,6 +170,12 @@ impl Ctl<'_> {
         }
         if unlisted > 0 {
             writeln!(std::io::stderr(), "{unlisted} more are not listed")?;
+        }
+        if shared {
+            writeln!(
+                std::io::stderr(),
+                "warning: this folder, or one in it, is public, linked or offered, so strangers may get what comes back"
+            )?;
         }
         match skipped.is_empty() || args.dry_run {
             true => Ok(()),

@@ -128,11 +128,28 @@ pub fn until_stored(
         let Some((there, of)) = stat.stored else { return Ok(()) };
         progress.set_total(of.into());
         progress.counter().set(there.into());
-        if there >= of || (1..=there.into()).contains(&waiting.limit) {
+        if (1..=there.into()).contains(&waiting.limit) {
             return Ok(());
+        }
+        if there >= of {
+            drop(progress);
+            return report_silent_holders(client, path, of);
         }
         pause(started, timeout, || format!("\"{}\" is on {there} of {of} boards", shown(&stat.path)))?;
     }
+}
+
+/// Says so if a file or folder has more holders than the `in_reach` that answer.
+fn report_silent_holders(client: &Client, path: &TreePath, in_reach: u16) -> Outcome {
+    let (stat, _): (FileStat, _) =
+        client.ask(&Method::GET, &format!("{}?format=stat&copies=true", address(path)))?;
+    if let Some((there, wanted)) = stat.stored.filter(|(there, wanted)| in_reach.max(*there) < *wanted) {
+        eprintln!(
+            "not waiting for boards that do not answer: \"{}\" is on {there} of {wanted}",
+            shown(&stat.path)
+        );
+    }
+    Ok(())
 }
 
 /// Sleeps until the next poll. On timeout, fails with the progress that `reached` describes.

@@ -745,7 +745,7 @@ impl RunningPeer {
         // renaming a folder does not affect open files.
         let RunningPeer { _lock: lock, folder, .. } = self;
         let result: Result<()> = runtime::unblock(move || {
-            let exported = transfer::backup_if_changed(state.clone(), &backups, &data.join("last-export"));
+            let exported = transfer::backup_if_changed(state.clone(), status.cluster_id, &backups, &data.join("last-export"));
             if !left {
                 return exported;
             }

@@ -1,7 +1,7 @@
 //! A folder of numbered backups: `pinset-000042.ndjson`, the oldest of which are removed.
 //!
-//! They are ordered by number, because a board's clock may be wrong. A new backup is written atomically, and
-//! old ones are removed only once it is durable.
+//! They are ordered by number, because a board's clock may be wrong. A new backup is written atomically. Until
+//! it is durable, older ones go only for lack of space, and the newest never.
 
 use pinfold_base::durable::write_private_with;
 use pinfold_base::error::{Context as _, Result};
@@ -18,6 +18,8 @@ pub struct BackupRotation {
     numbers: Vec<u64>,
     /// Whether it has the other files of a `pinfold backup` too.
     pub(super) has_manifests: bool,
+    /// Backups with lower numbers are another cluster's, and are never removed.
+    pub(super) first_own: u64,
 }
 
 impl BackupRotation {
@@ -33,7 +35,7 @@ impl BackupRotation {
                 name.to_str().is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(".json"));
         }
         numbers.sort_unstable();
-        Ok(BackupRotation { dir: dir.to_owned(), numbers, has_manifests })
+        Ok(BackupRotation { dir: dir.to_owned(), numbers, has_manifests, first_own: 0 })
     }
 
     pub fn newest(&self) -> Option<PathBuf> {
@@ -50,31 +52,49 @@ impl BackupRotation {
         name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
     }
 
+    pub(super) fn next_number(&self) -> u64 {
+        self.numbers.last().map_or(1, |number| number.saturating_add(1))
+    }
+
     /// Adds the backup that `content` writes, and removes all but the newest `keep`. Returns the new file's
     /// path.
     ///
     /// # Errors
     /// Those of `content`, and when the folder cannot be written; older backups then stay as they are.
-    pub fn add(self, keep: usize, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<PathBuf> {
-        let newest = self.file(self.numbers.last().map_or(1, |n| n.saturating_add(1)));
-        write_private_with(&newest, content)?;
-        let surplus = (self.numbers.len() + 1).saturating_sub(keep.max(1));
-        for number in self.numbers.iter().take(surplus) {
-            std::fs::remove_file(self.file(*number))
-                .context(format!("the backup folder {}", self.dir.display()))?;
+    pub fn add(mut self, keep: usize, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<PathBuf> {
+        let newest = self.next_number();
+        write_private_with(&self.file(newest), content)?;
+        self.numbers.push(newest);
+        let surplus = self.numbers.len().saturating_sub(keep.max(1));
+        let first_kept = self.numbers[surplus];
+        for number in self.removable().into_iter().filter(|number| *number < first_kept) {
+            self.remove(number)?;
         }
-        Ok(newest)
+        Ok(self.file(newest))
     }
 
-    /// Removes the oldest backups, but not the newest, until they take no more than `bytes`.
+    /// Removes the oldest backups that may go, until all take no more than `bytes`.
     pub(super) fn shrink_to(&mut self, bytes: u64) -> Result<()> {
         let size = |file: PathBuf| file.metadata().map_or(0, |file| file.len());
-        while self.numbers.len() > 1 && self.all().map(size).sum::<u64>() > bytes {
-            let oldest = self.numbers.remove(0);
-            std::fs::remove_file(self.file(oldest))
-                .context(format!("the backup folder {}", self.dir.display()))?;
+        for oldest in self.removable() {
+            if self.all().map(size).sum::<u64>() > bytes {
+                self.remove(oldest)?;
+            }
         }
         Ok(())
+    }
+
+    /// This cluster's backups except for the newest, and the newest with pins. Oldest first.
+    fn removable(&self) -> Vec<u64> {
+        let has_pins = |number: &&u64| !self.file(**number).metadata().is_ok_and(|file| file.len() == 0);
+        let spared = [self.numbers.last(), self.numbers.iter().rfind(has_pins)];
+        let may_go = |number: &&u64| **number >= self.first_own && !spared.contains(&Some(*number));
+        self.numbers.iter().filter(may_go).copied().collect()
+    }
+
+    fn remove(&mut self, number: u64) -> Result<()> {
+        self.numbers.retain(|other| *other != number);
+        std::fs::remove_file(self.file(number)).context(format!("the backup folder {}", self.dir.display()))
     }
 
     pub fn name_of(number: u64) -> String {

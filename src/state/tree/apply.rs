@@ -144,6 +144,10 @@ impl<'d> TreeEditor<'d> {
             }
             Op::Set(id, setting) => self.set(id, setting),
             Op::Purge => self.purge(),
+            Op::ReplacesPrivate(line) => {
+                self.private_lines.insert(line);
+                Ok(())
+            }
             Op::ExpectPrivate => Ok(self.expect_private()?),
             Op::Restore(step) => self.restore(step),
             Op::Keep(record) => self.keep(crate::Pin::decode(&record)?),

@@ -188,6 +188,9 @@ pub enum Op {
     },
     /// Notes that the pins of this keeper may hold deleted files. Needs [`version::RESTORED_DELETIONS`].
     DeletedFiles(StoredCid),
+    /// What arrives in this line later in the command replaces private content. Needs
+    /// [`version::ENDING_LINKS`].
+    ReplacesPrivate(EntryId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -288,6 +291,7 @@ impl Op {
             | Op::Set(..)
             | Op::Purge
             | Op::ExpectPrivate
+            | Op::ReplacesPrivate(_)
             | Op::Review
             | Op::Note { .. }
             | Op::Protect
@@ -329,6 +333,7 @@ impl Op {
             Op::Mirror(_) => version::MIRRORS,
             Op::UnmarkContent { .. } | Op::NoDeletedFiles { .. } => version::ENDING_MARKS,
             Op::DeletedFiles(_) => version::RESTORED_DELETIONS,
+            Op::ReplacesPrivate(_) => version::ENDING_LINKS,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES

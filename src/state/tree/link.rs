@@ -5,9 +5,10 @@
 
 use super::apply::{refuse, TreeEditor};
 use super::succession::{continues, Arrival};
-use super::{rows, EntryId, Lookup as _, Node, NodePath, Tree, LINKED};
+use super::{opens_wider, rows, EntryId, Lookup as _, Node, NodePath, Tree, LINKED};
 use crate::roster::Author;
 use crate::transaction::ApplyResult;
+use crate::version;
 use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +50,9 @@ impl TreeEditor<'_> {
             return Ok(());
         }
         let arrival = self.replaced.remove(&arrived.line).map_or(arrival, Arrival::Replaces);
+        if matches!(arrival, Arrival::Replaces(old) if self.has_fewer_readers(to, old)?) {
+            return Ok(());
+        }
         for (key, _) in self.txn.rows(&rows::links(arrived.line), b"", usize::MAX)? {
             let mut link = self.indexed(rows::split_id(&key)?.0)?.node;
             let entry = &mut *link.entry;
@@ -61,6 +65,13 @@ impl TreeEditor<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether somebody who could read the `replaced` entry may not read the one that has taken its place.
+    fn has_fewer_readers(&self, arrived: &NodePath, replaced: EntryId) -> Result<bool> {
+        let origin = self.txn.node(replaced)?.and_then(|old| old.entry.origin);
+        let is_narrower = origin.is_some_and(|origin| opens_wider(arrived.access(), origin.access.as_ref()));
+        Ok(is_narrower && self.txn.speaks(version::ENDING_LINKS)?)
     }
 
     /// Takes bytes off the allowance of an upload link.

@@ -1,11 +1,12 @@
 //! What is private stays so when it is replaced, from [`version::PRIVATE_SUCCESSORS`] on.
 
 use super::apply::TreeEditor;
-use super::{narrowed, rows, EntryId, Lookup as _, Node, NodePath, ROOT};
+use super::{narrowed, EntryId, Lookup as _, Node, NodePath, ROOT};
 use crate::claims::Claims;
 use crate::transaction::ApplyResult;
 use crate::{version, Command, Event, Pin};
 use pinfold_base::error::Result;
+use pinfold_base::sorting::SharedSort as _;
 
 /// Programs truncate a file before they write it, and all empty files share one pin.
 fn is_empty_file(node: &Node) -> bool {
@@ -26,18 +27,19 @@ impl TreeEditor<'_> {
         Ok(())
     }
 
-    /// Remembers whether the newest version in Removed that has content is marked private.
+    /// Remembers whether the version with content that was removed last is marked private.
     pub(super) fn note_private_line(&mut self, line: EntryId) -> Result<()> {
         if !self.txn.speaks(version::PRIVATE_SUCCESSORS)? {
             return Ok(());
         }
-        for (key, _) in self.txn.rows(&rows::versions(line), b"", usize::MAX)?.iter().rev() {
-            if let Some(version) = self.txn.node(rows::split_id(key)?.0)?.filter(|node| !is_empty_file(node))
-            {
-                let is_private = self.is_private(&version)?;
-                self.private_lines.extend(is_private.then_some(line));
-                break;
-            }
+        let mut versions = self.txn.versions(line)?;
+        if !self.txn.speaks(version::ENDING_LINKS)? {
+            // Version 25 goes by the ids, which a restored version keeps.
+            versions.shared_sort_by(|one, other| other.id.cmp(&one.id));
+        }
+        if let Some(version) = versions.iter().find(|node| !is_empty_file(node)) {
+            let is_private = self.is_private(version)?;
+            self.private_lines.extend(is_private.then_some(line));
         }
         Ok(())
     }

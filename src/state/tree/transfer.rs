@@ -159,6 +159,34 @@ fn exported(pin: &Pin) -> ExportedPin {
 }
 
 impl Tree {
+    /// An export has no claims of restricted entries, which would come back as plain pins that everybody sees.
+    fn without_hidden_claims(&self, mut pin: Pin) -> Result<Pin> {
+        for claim in Vec::from_iter(pin.replacements().filter(|claim| !claim.is_hidden)) {
+            if claim.is_hidden_in(self)? {
+                pin.requests.retain(|request| request.id != claim.id.id);
+                pin.drop_replacement_keys();
+            }
+        }
+        Ok(pin)
+    }
+
+    /// Whether an entry is restricted, and waits for its successor.
+    fn waits_hidden(&self, entry: &Entry, pin: &Pin) -> Result<bool> {
+        pin.replacements()
+            .find(|claim| claim.entry == Some(entry.id))
+            .map_or(Ok(false), |claim| claim.is_hidden_in(self))
+    }
+
+    /// The pin of an unpinned entry that was replaced, and whose folder was restricted afterwards. It is exported
+    /// as a removed entry.
+    fn waiting_pin(&self, entry: &Entry) -> Result<Option<StoredCid>> {
+        let cid = entry.cid().filter(|_| entry.terms.claim.is_unpinned());
+        let Some(pin) = cid.map_or(Ok(None), |cid| PinReader::new(self.0.clone()).get(&cid))? else {
+            return Ok(None);
+        };
+        Ok(self.waits_hidden(entry, &pin)?.then_some(StoredCid(pin.cid)))
+    }
+
     /// Whether `viewer` may see a pin: it has a claim outside the tree, or they may read one of its entries.
     /// The unnamed pin of a folder that was uploaded to a restricted one is not revealed by a single file
     /// moved out of it.
@@ -182,7 +210,8 @@ impl Tree {
         let (tree, pins) = (self.clone(), PinReader::new(self.0.clone()));
         let reader = viewer.clone();
         let is_seen = move |node: &super::Node| match &node.origin {
-            _ if node.terms.claim.is_unpinned() => false,
+            // A failed read is reported below.
+            _ if node.terms.claim.is_unpinned() && tree.waiting_pin(node) == Ok(None) => false,
             _ if node.terms.remnant.is_some() => viewer == Viewer::Board,
             Some(origin) => tree.access_at(origin).is_ok_and(|access| viewer.sees(access.as_ref())),
             None => viewer.sees(node.access()),
@@ -195,19 +224,31 @@ impl Tree {
         });
         let tree = self.clone();
         let has_deleted_files = deleted_files::are_in_any_pin(self) != Ok(false);
-        let (mut history, mut is_removed) = (None, false);
+        let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
-            let entry = tree.with_present_keeper(*node.entry)?;
+            let mut entry = tree.with_present_keeper(*node.entry)?;
+            if node.folder == REMOVED {
+                waiting_pin = tree.waiting_pin(&entry)?;
+            }
+            if waiting_pin.is_some() && entry.content.is_some() {
+                entry.keeper = waiting_pin;
+            }
+            if let Claim::Unpinned(added) = &entry.terms.claim {
+                entry.terms.claim = Claim::Added(added.clone());
+            }
             // Removed comes last, and its entries take no settings for previews.
             is_removed |= entry.origin.is_some();
             let mut owns = Vec::new();
             let (mut pinned, mut waits) = (Vec::new(), false);
             for cid in entry.pins() {
-                if let Some(pin) = pins.get(&cid)?.filter(|pin| pin.only_requested) {
+                let Some(pin) = pins.get(&cid)?.filter(|pin| pin.only_requested) else { continue };
+                waits |= tree.waits_hidden(&entry, &pin)?;
+                // Any other replaced claim is exported as a plain pin, which the entry must not take over.
+                let pin = tree.without_hidden_claims(pin)?;
+                if pin.replacements().all(|claim| claim.is_hidden) {
                     owns.push(StoredCid(cid));
                     pinned.push(pin.timestamp.secs);
-                    waits |= pin.replacements().any(|claim| claim.is_hidden && claim.entry == Some(entry.id));
                 }
             }
             let EntryTerms { claim, min_boards, keep, retention: stay, remnant, dormant, .. } =
@@ -282,8 +323,11 @@ impl Tree {
     pub fn export(&self, viewer: Viewer) -> impl Iterator<Item = Result<Vec<u8>>> + Send {
         let (tree, mut records) = (self.clone(), self.records(viewer.clone()).peekable());
         let shown = move |pin: Result<Pin>| {
-            pin.and_then(|pin| Ok((tree.shows(&pin, &viewer)? && !tree.is_spare(&pin)?).then_some(pin)))
-                .transpose()
+            pin.and_then(|pin| {
+                let is_shown = tree.shows(&pin, &viewer)? && !tree.is_spare(&pin)?;
+                is_shown.then(|| tree.without_hidden_claims(pin)).transpose()
+            })
+            .transpose()
         };
         let (mut pins, mut last) = (PinReader::new(self.0.clone()).iter().filter_map(shown), None);
         let (linked, has_links) = (self.clone(), self.is_empty(LINKED) != Ok(true));

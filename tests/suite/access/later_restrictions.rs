@@ -173,3 +173,31 @@ fn a_restriction_outlasts_renaming_removing_and_replacing_its_folder() {
     board.runs("mv ann/A /");
     assert_eq!(seen_by(&bob, board), [""; 0]);
 }
+
+#[test]
+fn a_link_does_not_pass_to_a_restricted_folder_that_replaces_its_own() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    board.add_user("ann", &[]);
+    board.runs("mkdir Open; mkdir Tax; access Tax --write=ann");
+    board.put("Tax/form", "restricted");
+    let link = board.json("POST", "/links?file=Open&follow=true");
+    assert_eq!(board.dav("MOVE Tax", &[("Destination", "/dav/Open")], "").status, 204);
+    assert_eq!(board.request("GET", &format!("{}/form", link["path"].as_str().unwrap())).unwrap().0, 404);
+}
+
+#[test]
+fn removing_a_reader_ends_the_offer_of_a_restricted_folder() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    for user in ["ann", "eve"] {
+        board.add_user(user, &[]);
+    }
+    board.runs(
+        "mkdir Open; mkdir Tax; access Tax --write=ann --read=eve; mirror offer Open; mirror offer Tax",
+    );
+    board.runs("user rm eve");
+    let sources = board.report(&["mirror", "ls"]).1["sources"].take();
+    let offered = sources.as_array().unwrap().iter().filter(|source| source["offered"] == true);
+    assert_eq!(Vec::from_iter(offered.map(|source| source["path"].clone())), ["Open"]);
+}

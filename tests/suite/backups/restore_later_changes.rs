@@ -1,8 +1,8 @@
 //! A restore into a cluster whose claims, sharing or users have changed since the backup.
 
-use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::cluster::{cid_of, ok, run, Cluster, Peer};
 use crate::support::files::becomes;
-use crate::support::logins::{opened, Login};
+use crate::support::logins::{opened, Login, PASSWORD};
 use pinfold_base::clock::Timestamp;
 
 fn back_up(cluster: &Cluster) -> String {
@@ -236,4 +236,55 @@ fn a_folder_that_was_moved_into_a_restricted_one_does_not_come_back_open() {
         let request = format!("GET /files/{folder}/will");
         assert_eq!([&ann, &guest].map(|login| login.status(board.rest(), &request)), [200, 404], "{folder}");
     }
+}
+
+#[test]
+fn a_saved_link_shows_no_folder_that_had_its_present_name() {
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.runs("mkdir Trip; mkdir Clean");
+    board.put("Trip/passport", "private");
+    let link = board.json("POST", "/links?file=Clean&follow=true");
+    let backup = back_up(&cluster);
+    board.runs("rm Trip; mv Clean Trip");
+    board.does(&["restore", &backup]);
+    assert!(board.names("Trip").is_empty(), "{link}");
+    assert_eq!(board.read("Trip%20(2)/passport"), "private");
+}
+
+#[test]
+fn a_folder_that_has_lost_its_expiry_gets_its_files_back() {
+    let cluster = Cluster::of(1);
+    let (board, local) = (&cluster.peers[0], cluster.local("trip", &[("a", "one"), ("b", "two")]));
+    let cid = board.does(&["add", "-Q", &local]);
+    board.does(&["pin", "add", "--ns", "--expire-in=5s", &cid]);
+    let expiry = Timestamp::now().secs + 5;
+    let backup = back_up(&cluster);
+    assert_eq!(board.does(&["add", "-Q", &local]), cid);
+    delete(board, "trip/a");
+    becomes(true, || Timestamp::now().secs > expiry);
+    board.does(&["restore", &backup]);
+    assert_eq!(board.names("trip"), ["a", "b"]);
+}
+
+#[test]
+fn a_backup_from_another_machine_gives_a_namesake_no_rights() {
+    let cluster = opened();
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    board.add_user("gus", &["--role=member"]);
+    board.runs("mkdir Tax; access Tax --write=ann --read=gus");
+    board.put("Tax/form", "private");
+    let (host, login) = (format!("/ip4/127.0.0.1/tcp/{}", board.rest().port()), format!("ann:{PASSWORD}"));
+    ok(run(["--host", &host, "--force-http", "--basic-auth", &login, "backup", "--content", &backup]));
+    let taken = Timestamp::now().secs;
+    delete(board, "Tax");
+    board.runs("user rm gus");
+    becomes(true, || Timestamp::now().secs > taken);
+    let gus = board.add_user("gus", &["--role=member"]);
+    board.does(&["restore", &backup]);
+    assert_eq!(
+        (board.read("Tax/form").as_str(), gus.dav(board, "GET Tax/form", &[], "").status),
+        ("private", 404)
+    );
 }

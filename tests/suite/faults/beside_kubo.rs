@@ -1,10 +1,11 @@
 //! Damage, collections and private files on boards that use a Kubo.
 
 use super::scrub::{add_album, text};
-use crate::support::damage::overwrite;
+use crate::support::damage::{files_below, overwrite};
 use crate::support::files::becomes;
 use crate::support::logins::open_to_users;
 use crate::support::node_cluster::{Node, NodeCluster};
+use std::path::PathBuf;
 
 fn impatient(count: usize) -> Option<NodeCluster> {
     NodeCluster::of(count, Node::Kubo, |_, config| {
@@ -95,4 +96,45 @@ fn replacing_a_rotten_block_spares_one_that_kubo_may_not_read() {
     let again = fold.cluster.local("again", &[("rotten", &text("rotten"))]);
     board.refuses(&["add", &again], "correct the permissions");
     assert!(unreadable.exists());
+}
+
+/// The file in which a Kubo keeps the block with these bytes.
+fn block_file(fold: &NodeCluster, part: &[u8]) -> PathBuf {
+    let has_it = |file: &PathBuf| {
+        std::fs::read(file).is_ok_and(|bytes| bytes.windows(part.len()).any(|some| some == part))
+    };
+    files_below(&fold.kubos[0].folder().join("blocks")).into_iter().find(has_it).expect("a block")
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_collection_spares_the_files_below_a_damaged_folder_block() {
+    for is_pinned in [true, false] {
+        let Some(fold) = impatient(1) else { return };
+        let local = fold.cluster.local("second", &[("a-long-name", "intact content")]);
+        let folder = fold.peer(0).does(&["add", "-Q", "--wait", &local]);
+        if !is_pinned {
+            fold.kubos[0].ok(&["pin", "rm", &folder]);
+        }
+        std::fs::write(block_file(&fold, b"a-long-name"), if is_pinned { "" } else { "garbage" }).unwrap();
+        fold.peer(0).refuses(&["ipfs", "gc"], "nothing was collected");
+        assert!(block_file(&fold, b"intact content").exists());
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_scrub_goes_past_any_block_that_kubo_cannot_read() {
+    let Some(fold) = impatient(1) else { return };
+    let board = fold.peer(0);
+    let cids = ["first text", "second text"].map(|text| board.add_bytes(text, text, &["--wait"]));
+    for text in ["first text", "second text"] {
+        let file = block_file(&fold, text.as_bytes());
+        std::fs::remove_file(&file).unwrap();
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+    }
+    board.does(&["scrub"]);
+    for cid in &cids {
+        board.wait_status(cid, "pin_error", 1);
+    }
 }

@@ -46,6 +46,12 @@ fn only_what_differs_is_sent() {
     nightly(&[]);
     assert_eq!(peer.read("mm/f"), "six");
     peer.refuses(&["add", "--quick", &local], "needs --merge");
+
+    let converted = nightly(&["--quick", "--cid-version=1"]);
+    assert_eq!(converted, peer.does(&["add", "-Q", "--cid-version=1", "--name=other", &local]));
+    fs::write(&small, "ten").expect("written");
+    set_time(&small, 60);
+    assert_eq!(nightly(&["--quick", "--cid-version=1"]), converted);
 }
 
 #[test]
@@ -240,4 +246,23 @@ fn a_merge_waits_for_the_copies_of_the_files_that_it_did_not_send() {
     peer.wait_voters(1);
     cluster.peers[1].stop();
     cluster.peers[0].does(&["add", "--merge", "--replace=films", "--wait", "--wait-timeout=20s", &local]);
+}
+
+#[test]
+fn a_merge_without_changes_reports_the_boards_that_are_off() {
+    let mut cluster = Cluster::of(3);
+    let local = cluster.local("mm", &[("f", "one")]);
+    let nightly = ["add", "-Q", "--wait", "--merge", "--rmin=3", "--rmax=3", "--replace=mm", &local];
+    cluster.peers[0].does(&nightly);
+    let off = (cluster.leader() + 1) % 3;
+    cluster.peers[off].stop();
+    let peer = &cluster.peers[(off + 1) % 3];
+    let merges_with = |succeeds: bool, words: &str| {
+        let output = peer.ctl(&nightly);
+        let said = [output.stdout, output.stderr].concat();
+        output.status.success() == succeeds && String::from_utf8_lossy(&said).contains(words)
+    };
+    assert!(merges_with(true, "not waiting for boards that do not answer"));
+    peer.runs("copies mm --min 3");
+    becomes(true, || merges_with(false, "wait for 3 boards, but only 2"));
 }

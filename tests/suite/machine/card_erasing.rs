@@ -31,6 +31,11 @@ fn an_erase_is_called_off_until_another_board_has_the_files() {
     });
     erase(&card);
     card.await_machine(|machine| machine["job"].to_string().contains("nothing was erased"));
+    card.sh(r#"curl -sf --unix-socket /run/pinfold-card/socket -d '{"erase": false}' http://card/reset"#)
+        .unwrap();
+    card.await_welcome("/state", |state| state["set_up"] == false && is_idle(state));
+    erase(&card);
+    card.await_machine(|machine| machine["job"].to_string().contains("nothing was erased"));
     card.sh("pinfold cat film | cmp - /tmp/film; pinfold pin rm film").unwrap();
     erase(&card);
     let state = card.await_welcome("/state", |state| state["set_up"] == false && is_idle(state));

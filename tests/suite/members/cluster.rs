@@ -301,7 +301,7 @@ fn a_clean_stop_takes_at_most_three_seconds_by_any_signal() {
             took <= pinfold::daemon::STOP_LIMIT + Duration::from_secs(1),
             "SIG{signal}: {took:?}"
         );
-        assert!(cluster.peers[leader].folder.join("backups").read_dir().expect("backups").next().is_some());
+        assert!(cluster.peers[leader].folder.join("backups/pinset-000001.ndjson").exists());
         cluster.peers[leader].start(&["daemon"]);
         assert!(i < 3);
     }

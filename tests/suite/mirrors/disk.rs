@@ -140,14 +140,19 @@ fn a_damaged_or_oversized_version_changes_nothing() {
     let (harbour, boat) = sites.boards();
     sites.trip();
     harbour.put("Charts/log", "the second entry");
-    let damages: [fn(&mut Vec<u8>); 3] =
-        [|part| *part.last_mut().unwrap() ^= 1, |part| _ = part.pop(), |part| part.fill(0xff)];
+    let damages: [fn(&mut Vec<u8>); 4] = [
+        |part| part.truncate(100),
+        |part| *part.last_mut().unwrap() ^= 1,
+        |part| _ = part.pop(),
+        |part| part.fill(0xff),
+    ];
     for damage in damages {
         harbour.sync(&sites.stick);
         let mut part = std::fs::read(&sites.parts()[0]).unwrap();
         damage(&mut part);
         std::fs::write(&sites.parts()[0], part).unwrap();
         assert!(boat.sync(&sites.stick).contains("damaged or cut off") && boat.read("Charts/log") == "one");
+        assert!(boat.mirror()["problem"].to_string().contains("damaged or cut off"));
     }
     boat.does(&["mirror", "set", "--limit=150kB", "Charts"]);
     harbour.put("Charts/film", noise(1, 100_000));
@@ -386,4 +391,31 @@ fn a_restricted_folder_keeps_its_offer_when_it_is_replaced() {
     harbour.sync_with(&["--assign=Charts", &sites.stick]);
     harbour.does(&["add", "--replace=Charts", &sites.harbour.local("Charts", &[("log", "two")])]);
     assert_eq!([sites.trip(), boat.read("Charts/log")], ["updated", "two"]);
+}
+
+#[test]
+fn a_sync_names_a_mirror_that_the_disk_has_nothing_for() {
+    let sites = Sites::new(&[("log", "one")]);
+    let boat = sites.boards().1;
+    let said = || boat.does(&["mirror", "sync", &sites.stick]).contains("has not written to this disk");
+    assert!(!said());
+    std::fs::remove_dir_all(sites.parts()[0].parent().unwrap()).unwrap();
+    assert!(said());
+}
+
+#[test]
+fn the_progress_of_tiny_files_stays_below_its_total() {
+    let files = Vec::from_iter((0..40).map(|number| number.to_string()));
+    let sites = Sites::new(&Vec::from_iter(files.iter().map(|name| (name.as_str(), name.as_str()))));
+    let boat = sites.boards().1;
+    let mut part = std::fs::read(&sites.parts()[0]).unwrap();
+    // The folder's block comes last, and takes 1,700 bytes.
+    part.truncate(part.len() - 2_000);
+    std::fs::write(&sites.parts()[0], part).unwrap();
+    boat.sync(&sites.stick);
+    let mirror = boat.mirror();
+    assert!(
+        (1..mirror["needed_bytes"].as_u64().unwrap()).contains(&mirror["received_bytes"].as_u64().unwrap()),
+        "{mirror}"
+    );
 }

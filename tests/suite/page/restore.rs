@@ -159,6 +159,7 @@ fn a_new_cluster_restores_the_old_backups_before_it_replaces_them() {
     let (content, aside) = (ann.folder.join("content"), disk.path().join("aside"));
     std::fs::rename(&content, &aside).unwrap();
     assert!(ann.restore(json!({ "only": "bob" }))["missing"].to_string().contains("1 file that"));
+    assert!(ann.restore(json!({ "only": "Photos" }))["missing"].to_string().contains("of Photos/sea"));
     std::fs::rename(aside, content).unwrap();
     assert_eq!(ann.restore(json!({ "accounts": true }))["missing"], json!([]));
     assert_eq!(bob.dav(peer, "GET bob/secret-plan", &[], "").text(), "bob/secret-plan");

@@ -1,7 +1,7 @@
 //! Replacing a pin ends or weakens no other claim on the old or the new content.
 
-use super::dead_pins::{impatient, provide};
-use super::replacing::{request, update};
+use super::dead_pins::{impatient, kubo_call, provide};
+use super::replacing::{arrive, request, update, wait_kept};
 use crate::support::cluster::{cid_of, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
@@ -205,4 +205,102 @@ fn an_upload_into_the_top_folder_takes_over_the_private_mark_of_a_pin_with_its_n
             board.does(&["add", "-Q", flag, "--replace", &name, &cluster.local(&name, &[("page", flag)])]);
         assert_eq!(record(board, &new)["metadata"]["pinfold.public"], "false", "{flag}");
     }
+}
+
+#[test]
+fn a_version_that_was_restricted_while_it_waits_stays_so_in_a_restore() {
+    let (cluster, fresh) = (opened(), opened());
+    let board = &cluster.peers[0];
+    let (early, late) = (cluster.local("early", &[]), cluster.local("late", &[]));
+    board.add_user("ann", &[]);
+    board.runs("mkdir Tax");
+    let old = board.does(&["add", "-Q", "--into=Tax", &cluster.local("old", &[("form", "restricted")])]);
+    update(board, &old, 2);
+    board.does(&["backup", "--content", &early]);
+    board.runs("access Tax --write=ann --owner=ann");
+    board.does(&["backup", "--content", &late]);
+    for (board, backup) in [(board, &early), (&fresh.peers[0], &late)] {
+        board.does(&["restore", backup]);
+        let boss = board.add_user("boss", &["--role=admin"]);
+        assert_ne!(boss.status(board.gateway(), &format!("GET /ipfs/{old}/form")), 200);
+        board.runs("ipfs gc; removed --restore Tax/old");
+        assert_eq!(board.read("Tax/old/form"), "restricted");
+    }
+}
+
+#[test]
+fn a_replaced_request_outlasts_a_restore_beside_a_file_with_its_content() {
+    let (cluster, fresh) = (impatient(1), impatient(1));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_bytes("one", 1_u64.to_be_bytes(), &["--cid-version=1"]);
+    request(board, &request(board, "", 1), 2);
+    board.does(&["backup", "--content", &backup]);
+    let board = &fresh.peers[0];
+    board.does(&["restore", &backup]);
+    board.runs("rm one; removed --empty");
+    board.wait_rounds("replaced-pins", 1);
+    assert!(super::replacing::survives_a_collection(board, &cid_of(1)));
+}
+
+#[test]
+fn the_first_version_stays_although_no_board_has_it() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    pin(board, &cid_of(1), &[]);
+    board.wait_status(&cid_of(1), "pin_error", 1);
+    update(board, &cid_of(1), 2);
+    board.wait_status(&cid_of(2), "pin_error", 1);
+    update(board, &cid_of(2), 3);
+    wait_kept(board, &[1, 3]);
+    board.wait_rounds("replaced-pins", 2);
+    wait_kept(board, &[1, 3]);
+}
+
+#[test]
+fn a_refused_update_leaves_its_target_alone() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    pin(board, &cid_of(2), &["--name=target", "--metadata=k=v"]);
+    let (file, before) = (board.put("file", "ordinary"), record(board, &cid_of(2)));
+    assert_eq!(kubo_call(board, &format!("pin/update?arg={file}&arg={}", cid_of(2))).status, 500);
+    assert_eq!(record(board, &cid_of(2)), before);
+}
+
+#[test]
+fn two_updates_of_one_cid_wait_apart() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    provide(board, 1);
+    for target in [2, 3] {
+        pin(board, &cid_of(1), &[]);
+        update(board, &cid_of(1), target);
+    }
+    update(board, &cid_of(1), 3);
+    arrive(board, 3);
+    board.wait_status(&cid_of(3), "pinned", 1);
+    becomes(true, || board.does(&["status"]).contains(&format!("kept until {}", cid_of(2))));
+}
+
+#[test]
+fn an_unpin_names_no_version_that_still_waits_for_another() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    provide(board, 1);
+    request(board, &request(board, "", 1), 2);
+    pin(board, &cid_of(1), &[]);
+    update(board, &cid_of(1), 3);
+    let said = board.ctl(&["pin", "rm", "--ns", &cid_of(3)]);
+    assert!(!String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).contains("goes too"));
+    wait_kept(board, &[1, 2]);
+}
+
+#[test]
+fn ending_the_wait_of_a_plain_pin_spares_the_added_file() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    pin(board, &cid_of(1), &[]);
+    board.add_bytes("one", 1_u64.to_be_bytes(), &["--cid-version=1"]);
+    update(board, &cid_of(1), 2);
+    board.does(&["pin", "rm", "--ns", &cid_of(1)]);
+    assert_eq!(board.names(""), ["one"]);
 }

@@ -12,7 +12,7 @@ use crate::support::{has, kubo, skip};
 use serde_json::{json, Value};
 use simple_dns::RCODE;
 
-fn home(keys: &Value) -> Cluster {
+pub(super) fn home(keys: &Value) -> Cluster {
     Cluster::with(1, |_, config| {
         with_gateway(config);
         set(config, keys);
@@ -32,7 +32,7 @@ fn get_at(board: &Peer, host: &str, path: &str) -> Answer {
     .expect("an answer")
 }
 
-fn get(board: &Peer, path: &str) -> Answer {
+pub(super) fn get(board: &Peer, path: &str) -> Answer {
     get_at(board, "127.0.0.1", path)
 }
 
@@ -68,6 +68,28 @@ fn whatever_replaces_a_private_file_is_private() {
     let open = board.put("open", "seven");
     becomes([200; 2], || [&open, &board.put("blank", "")].map(status));
     becomes([404; 3], || [&written, &saved, &board.does(&["ls", "--cid", "diary/page"])].map(status));
+}
+
+#[test]
+fn a_private_mark_passes_on_from_a_restored_version_and_from_the_files_of_a_folder() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    let first = board.put("note", "one");
+    board.put("note", "two");
+    board.does(&["versions", "note", "--back-to", &first]);
+    board.does(&["mkdir", "diary"]);
+    board.put("diary/cover", "cover");
+    for cid in [first, board.put("diary/page", "three")] {
+        board.does(&["private", &cid]);
+    }
+    board.runs("public --all");
+    assert_eq!(board.dav("DELETE note", &[], "").status, 204);
+    let note = board.put("note", "four");
+    board.does(&["add", "--replace=diary", &home.local("diary", &[("page", "five"), ("cover", "cover")])]);
+    let status = |cid: &String| get(board, &format!("/ipfs/{cid}?format=raw")).status;
+    let open = board.put("open", "six");
+    becomes(200, || status(&open));
+    becomes([404; 2], || [&note, &board.does(&["ls", "--cid", "diary/page"])].map(status));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use pinfold_base::input::pins::ListEntry;
 use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_state::tree::RestoreLookup as _;
+use pinfold_state::tree::{RestoreLookup as _, Viewer};
 use pinfold_state::{transfer, Pin, PinMode};
 use serde::Deserialize;
 use serde_json::Value;
@@ -47,6 +47,15 @@ fn stored_part(text: &[u8]) -> Option<StoredPart> {
         stored: Option<StoredPart>,
     }
     serde_json::from_slice::<Continued>(text).ok()?.stored
+}
+
+/// Whether the line is the plain pin that an export has made of a replaced one.
+fn was_replaced(text: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Replaced {
+        replaced_by: Option<String>,
+    }
+    serde_json::from_slice(text).is_ok_and(|Replaced { replaced_by }| replaced_by.is_some())
 }
 
 impl PendingLine {
@@ -116,14 +125,20 @@ impl PinRestore {
         // The leader would unpin a part whose root has not been restored yet, so it becomes an ordinary pin.
         pin.metadata.remove(PART_OF_KEY);
         pinfold_peer::pins::check_expiry(&pin)?;
-        let is_public = pin.mark() == Some(true);
+        let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
+        let is_restored = existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))?;
+        // A plain pin would add nothing to the claim that it stands for, and open what was restricted since.
+        let is_superseded = match existing.as_ref().filter(|_| !is_restored && was_replaced(text)) {
+            Some(old) => old.replacements().next().is_some() || !tree.shows(old, &Viewer::Other)?,
+            None => false,
+        };
+        pin.only_requested |= is_superseded;
+        let is_public = pin.mark() == Some(true) && !is_superseded;
         let may_mark = self.rules.public && !(is_public && tree.was_shared_again(mark_id(&pin.cid))?);
         let is_for_files = json.only_requested && !self.rules.provisional && pin.requests.is_empty();
         for request in pin.requests.iter_mut().filter(|_| !may_mark) {
             request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
         }
-        let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
-        let is_restored = existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))?;
         // A claim shows nothing, so any admin may continue it.
         if !(is_restored && self.rules.restore.is_some() && (is_for_files || self.rules.provisional)) {
             self.files.check_cid(&pin.cid)?;

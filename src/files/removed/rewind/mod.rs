@@ -42,8 +42,10 @@ impl Files {
             )));
         }
         let (files, top) = (self.clone(), folder.clone());
-        let RewindPlan { mut steps, mut skipped } =
-            runtime::unblock(move || plan::plan(&files, top, to.unix_nanos())).await?;
+        let (is_shared, RewindPlan { mut steps, mut skipped }) = runtime::unblock(move || {
+            Ok::<_, Error>((files.has_shared_part(&top)?, plan::plan(&files, top, to.unix_nanos())?))
+        })
+        .await?;
         if !is_dry_run && !steps.is_empty() {
             // All steps share one timestamp. An entry that leaves a returning folder then never counts as
             // having been at the destination, and stays hidden from the tokens there.
@@ -69,6 +71,7 @@ impl Files {
         }
         let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(PlannedStep::shown).collect();
         Ok(RewindReport {
+            shared: is_shared && steps.iter().any(|step| step.returning.is_some()),
             restored: steps
                 .iter()
                 .map(|step| u64::from(step.returning.is_some() || step.resets_attributes))

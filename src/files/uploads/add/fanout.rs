@@ -6,8 +6,8 @@
 //! it; if there is no replacement, fewer holders suffice. Memory is bounded by [`BATCH_BYTES`] ×
 //! [`BATCHES_AHEAD`] per holder.
 //!
-//! Boards in other zones take part only if none in this zone can or all of those are drained, or if the folder demands more than there
-//! are.
+//! Boards in other zones take part only if none in this zone can or all of those are drained, or if the folder
+//! demands more than there are.
 
 use super::holder::HolderGuard;
 use super::STORE_TIMEOUT;

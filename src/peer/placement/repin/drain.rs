@@ -63,6 +63,7 @@ impl PlacementService {
         sender: &Sender<MoveProgress>,
     ) -> Result<MoveProgress> {
         let outcome = self.set_drained(peer, !undo).await;
+        let has_answered = outcome.is_ok();
         match outcome {
             Ok(()) if undo => {
                 let message = format!("{} accepts pins again", self.local.describe(&peer));
@@ -84,10 +85,13 @@ impl PlacementService {
         }
         let last = self.vacate(peer, Some(sender.clone())).await?;
         let mut last = self.with_those_everywhere(last).await?;
-        if self.boards_with_leftovers(0).await.iter().any(|board| board.peer == peer.to_string()) {
-            last.message
-                .push_str(&here("; but it still has the only copies of leftovers: see `pinfold leftovers`"));
-        }
+        let leftovers = match if has_answered { self.has_leftovers(peer).await } else { Ok(false) } {
+            Ok(false) => return Ok(last),
+            Ok(true) => "it still has the only copies of leftovers",
+            Err(_) => "it has not checked yet whether it has the only copies of leftovers",
+        };
+        let moved = if last.left() == 0 { format!("{} pins moved", last.total) } else { last.message };
+        last.message = format!("{moved}; {}", here(format!("{leftovers}: see `pinfold leftovers`")));
         Ok(last)
     }
 

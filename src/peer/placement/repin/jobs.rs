@@ -254,7 +254,7 @@ fn final_message(progress: &MoveProgress) -> String {
             progress.moved
         ),
         left => format!(
-            "{} pins moved; {left} stay for now, because their new holders have no intact copy yet (see `status --filter error`)",
+            "{} pins moved; {left} stay for now, because their new holders have no intact copy yet (see `status --filter error`, and unpin what no board has in full)",
             progress.moved
         ),
     }

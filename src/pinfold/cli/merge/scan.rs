@@ -5,6 +5,7 @@ use super::stored::StoredEntries;
 use crate::cli::hashing::{cid_of, NullSink};
 use crate::cli::preflight::{OpenedPath, Preflight};
 use crate::cli::upload::{UploadRules, UploadSource};
+use cid::Cid;
 use serde::{Deserialize, Serialize};
 
 use pinfold_base::clock::Timestamp;
@@ -17,6 +18,7 @@ use pinfold_base::types::RenamedPath;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::progress::Counter;
 use pinfold_files::ManifestEntry;
+use pinfold_ipfs::unixfs::hash::{IDENTITY, RAW};
 use pinfold_ipfs::unixfs::{build_symlink, ImportOptions};
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
@@ -50,6 +52,8 @@ pub(super) struct Scan {
     pub(super) import: ImportOptions,
     /// Whether equal size and time count as unchanged, without hashing.
     pub(super) is_quick: bool,
+    /// Whether the command names a CID version, a hash function or the kind of leaves.
+    pub(super) chooses_cids: bool,
     pub(super) hashed: Counter,
     /// What the cluster has.
     pub(super) stored: StoredEntries,
@@ -72,6 +76,15 @@ fn unchanged((offset, stored): &(u64, ManifestEntry), meta: &Metadata) -> LocalC
     }
 }
 
+/// Whether these options could have given a file its CID. The CID does not show how the file was cut.
+fn has_form(cid: &str, import: &ImportOptions) -> bool {
+    cid.parse::<Cid>().is_ok_and(|cid| match (cid.hash().code(), cid.codec()) {
+        (IDENTITY, _) => import.inline.is_some(),
+        (hash, RAW) => hash == import.hash && import.raw_leaves,
+        (hash, _) => hash == import.hash && u64::from(cid.version()) == u64::from(import.cid_version),
+    })
+}
+
 impl Scan {
     /// `None` if it cannot be added.
     pub(super) fn entry(
@@ -88,6 +101,7 @@ impl Scan {
             meta.is_file()
                 && stored.as_ref().is_some_and(|(_, stored)| {
                     (stored.size, stored.modified) == (Some(meta.len()), modified(meta))
+                        && (!self.chooses_cids || has_form(&stored.cid, &self.import))
                 })
         };
         if let Some(meta) = self.is_quick.then(stat).and_then(Result::ok).filter(is_alike) {

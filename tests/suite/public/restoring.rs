@@ -1,0 +1,131 @@
+//! What strangers get after a restore, a rewind, or a private copy.
+
+use super::gateway::{get, home};
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::logins::Login;
+use serde_json::json;
+
+fn back_up(cluster: &Cluster) -> String {
+    let backup = cluster.local("backup", &[]);
+    cluster.peers[0].does(&["backup", "--content", &backup]);
+    backup
+}
+
+fn status(board: &Peer, cid: &str) -> u16 {
+    get(board, &format!("/ipfs/{cid}?format=raw")).status
+}
+
+/// Waits until the board serves a file that is newer than all earlier changes.
+fn catch_up(board: &Peer, name: &str) {
+    let newest = board.put(name, name);
+    becomes(200, || status(board, &newest));
+}
+
+#[test]
+fn a_private_mark_by_path_holds_when_the_board_shares_everything() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    let (file, folder) =
+        (board.put("file", "one"), board.does(&["add", "-Q", &home.local("added", &[("a", "two")])]));
+    board.runs("mkdir changed; private file; private added");
+    let said = board.ctl(&["private", "changed"]).stderr;
+    assert!(String::from_utf8_lossy(&said).contains("would share it"));
+    board.runs("public --all");
+    catch_up(board, "later");
+    assert_eq!([&file, &folder].map(|cid| status(board, cid)), [404; 2]);
+    board.runs("public file");
+    becomes(200, || status(board, &file));
+}
+
+#[test]
+fn a_private_copy_leaves_the_original_public() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    let (file, site) =
+        (board.put("file", "one"), board.does(&["add", "-Q", &home.local("site", &[("logo", "two")])]));
+    board.add_user("ann", &[]);
+    board.runs("public --all");
+    for (from, to) in [("file", "/dav/ann/file"), ("site/logo", "/dav/ann/logo")] {
+        assert_eq!(board.dav(&format!("COPY {from}"), &[("Destination", to)], "").status, 201);
+    }
+    catch_up(board, "later");
+    becomes([200; 2], || [&file, &site].map(|cid| status(board, cid)));
+    board.runs("rm file");
+    becomes(404, || status(board, &file));
+}
+
+#[test]
+fn a_restore_keeps_the_private_marks_that_were_made_since() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    let folder = board.does(&["add", "-Q", &home.local("diary", &[("a", "one"), ("b", "two")])]);
+    let (file, backup) = (board.put("note", "three"), back_up(&home));
+    for cid in [&folder, &file] {
+        board.does(&["private", cid]);
+    }
+    board.put("note", "four");
+    board.runs("public --all; rm diary/a; removed --empty");
+    let is_pinned = |cid: &String| board.request("GET", &format!("/allocations/{cid}")).unwrap().0 == 200;
+    becomes([false; 2], || [&folder, &file].map(is_pinned));
+    board.does(&["restore", &backup]);
+    catch_up(board, "later");
+    assert_eq!([&folder, &file].map(|cid| status(board, cid)), [404; 2]);
+}
+
+#[test]
+fn a_restored_file_does_not_publish_the_rest_of_its_former_folder() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    board.add_user("ann", &[]);
+    let files = [("a", "one"), ("b", "two"), ("c", "three")];
+    let (folder, backup) = (board.does(&["add", "-Q", &home.local("trip", &files)]), back_up(&home));
+    let moved = board.does(&["ls", "--cid", "trip/b"]);
+    board.runs("public --all; mv trip/b ann; rm trip/a; removed --empty");
+    let is_pinned = || board.request("GET", &format!("/allocations/{folder}")).unwrap().0 == 200;
+    becomes(false, is_pinned);
+    catch_up(board, "later");
+    board.does(&["restore", &backup]);
+    becomes(false, || {
+        assert_eq!([&folder, &moved].map(|cid| status(board, cid)), [404; 2]);
+        is_pinned()
+    });
+    let restored = board.does(&["ls", "--cid", "trip/a"]);
+    becomes(200, || status(board, &restored));
+}
+
+#[test]
+fn a_link_that_ends_with_its_token_keeps_nothing_public_and_stays_ended() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    board.add_user("ann", &[]);
+    let (file, token) = (board.put("file", "one"), Login::named(board, &["phone", "--user=ann"]));
+    let link = token.json(board, "POST /links?file=file", "");
+    let backup = back_up(&home);
+    board.runs("public --all; rm file; removed --empty");
+    becomes(200, || status(board, &file));
+    board.runs("token rm phone");
+    becomes(404, || status(board, &file));
+    board.does(&["restore", "--accounts", &backup]);
+    assert_eq!(board.request("GET", link["path"].as_str().unwrap()).unwrap().0, 404);
+    assert!(board.does(&["audit"]).contains("restored the users and tokens"));
+}
+
+#[test]
+fn nothing_returns_from_removed_to_a_shared_folder_unannounced() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    board.runs("mkdir site");
+    board.put("site/secret", "one");
+    let before = pinfold_base::clock::Timestamp::now();
+    board.runs("rm site/secret");
+    let backup = back_up(&home);
+    let is_shared =
+        || board.json("POST", &format!("/rewind/site?dry-run=true&to={before}"))["shared"] == true;
+    assert!(!is_shared());
+    board.runs("public site");
+    assert!(is_shared());
+    board.runs("removed --empty");
+    board.does(&["restore", "--only=site/secret", &backup]);
+    assert!(board.names("site").is_empty() && board.does(&["removed"]).contains("site/secret"));
+}
