@@ -61,6 +61,8 @@ pub struct ReplacePin {
 pub struct Replacement {
     pub id: RequestId,
     pub successor: Cid,
+    /// When the pin or request was made that it stands for.
+    pub created: Timestamp,
     /// In seconds since 1970.
     pub expires: Option<i64>,
     /// The added entry that was replaced, if it was one.
@@ -108,6 +110,7 @@ impl Pin {
             Some(Replacement {
                 id,
                 successor: request.successor()?,
+                created: request.created,
                 expires: request.expires(),
                 entry: request.entry(),
                 is_hidden: request.has_flag(HIDDEN_KEY),

@@ -42,11 +42,16 @@ pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
 /// # Errors
 /// When the state cannot be read or the folder cannot be written. The newest list, and the newest with pins, stay.
 pub fn backup(pins: &PinReader, dir: &Path) -> Result<PathBuf> {
-    add_list(BackupRotation::of(dir)?, pins, dir)
+    let mut lists = BackupRotation::of(dir)?;
+    make_room(&mut lists, dir)?;
+    add_list(lists, pins)
 }
 
-fn add_list(mut lists: BackupRotation, pins: &PinReader, dir: &Path) -> Result<PathBuf> {
-    VolumeSpace::at(dir).map_or(Ok(()), |space| lists.shrink_to(space.free / FREE_SPACE_PART))?;
+fn make_room(lists: &mut BackupRotation, dir: &Path) -> Result<()> {
+    VolumeSpace::at(dir).map_or(Ok(()), |space| lists.shrink_to(space.free / FREE_SPACE_PART))
+}
+
+fn add_list(lists: BackupRotation, pins: &PinReader) -> Result<PathBuf> {
     lists.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
 }
 

@@ -35,6 +35,8 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_PROBLEM: usize = 1_024;
 /// Begins the problem of a mirror with a network, if trying again will not help.
 pub(super) const REFUSED: &str = "refused: ";
+const DAMAGED: &str =
+    "the version is damaged or cut off, so the mirror stays as it is: the next trip or attempt sends the rest again";
 /// A confirmation is recorded at least this often, in seconds. Recording every poll would wear the card.
 const CONFIRMATION_INTERVAL: u64 = 3_600;
 
@@ -198,6 +200,9 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
                 (mirror.confirmed, mirror.record, mirror.problem) = (now, offered.record.clone(), None)
             })
             .await?;
+        } else if self.mirror.problem.as_deref() == Some(DAMAGED) {
+            // The same disk has been read again.
+            self.commit(&[], &|mirror| mirror.problem = None).await?;
         }
         Ok(UpdateOutcome::Current)
     }
@@ -293,10 +298,9 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         archive: BoxStream<'static, Result<Bytes>>,
         is_live: bool,
     ) -> Result<UpdateOutcome> {
-        let damaged = |error: Error| {
-            match error.kind() {
-Kind::Invalid | Kind::Corrupt => Error::invalid("the version is damaged or cut off, so the mirror stays as it is: the next trip or attempt sends the rest again"),
-_ => error }
+        let damaged = |error: Error| match error.kind() {
+            Kind::Invalid | Kind::Corrupt => Error::invalid(DAMAGED),
+            _ => error,
         };
         let mut blocks = car::CarReader::open(archive).await.map_err(damaged)?.into_blocks().map_err(damaged);
         let Some(signed) = blocks.try_next().await? else { return Ok(UpdateOutcome::Incomplete) };

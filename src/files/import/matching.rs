@@ -120,9 +120,12 @@ impl TreeMerge {
         };
         if folder.id == REMOVED {
             let removed_at = |entry: &Entry| entry.origin.as_ref().map(|origin| origin.at);
+            // A replaced entry is saved as a removed one while it waits for its successor.
+            let is_waiting =
+                |version: &Node| self.files.claims_for(version).is_ok_and(|claims| !claims.is_empty());
             let is_copy = |version: &Node| {
                 removed_at(version) == removed_at(entry)
-                    && !version.terms.claim.is_unpinned()
+                    && (!version.terms.claim.is_unpinned() || is_waiting(version))
                     && is_twin(entry, version, false)
             };
             return Ok(MatchedName {

@@ -8,11 +8,13 @@ use pinfold_base::sorting::SharedSort as _;
 use pinfold_base::types::PublicScope;
 use pinfold_ipfs::PinTask;
 use pinfold_public::PublicRoot;
+use pinfold_state::roster::Roster;
 use pinfold_state::tree::mirrors::{MirrorLookup as _, Mirroring};
 use pinfold_state::tree::{
-    deleted_files, Lookup as _, NodePath, RestoreLookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT,
+    deleted_files, Lookup as _, NodePath, RestoreLookup as _, StoredCid, Tree, Viewer, DISCARDED, LINKED,
+    REMOVED, ROOT,
 };
-use pinfold_state::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinType};
+use pinfold_state::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader, PinType};
 
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
@@ -75,17 +77,15 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         if mirroring.covers(&node_path) {
             return Ok(false);
         }
-        // A link that has ended with its user or token is discarded only later.
-        let is_open_link =
-            node_path.area() == LINKED && node_path.top().is_some_and(|link| link.expires != Some(0));
-        let is_in_use = node_path.area() == ROOT || is_open_link;
+        let is_in_use = node_path.area() == ROOT || is_in_open_link(&node_path, tree)?;
         is_used |= is_in_use;
         is_used_whole |= is_in_use && node_path.node.cid() == Some(pin.cid);
         if node_path.remnant().is_some() {
             return Ok(false);
         }
         has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
-        Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref()))
+        Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref())
+            || is_private_preview(pin, &node_path, tree)?)
     })?;
     if !has_private && pin.has_open_claim_in(tree)? {
         return Ok(true);
@@ -97,6 +97,24 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     };
     // A folder that is being restored has its CID before it is known which of its files come back.
     Ok(is_shared && tree.restore_claim(&pin.cid)?.is_none())
+}
+
+/// A link that has ended with its user is discarded only later, and a restore can bring one back without its token.
+fn is_in_open_link(path: &NodePath, tree: &Tree) -> Result<bool> {
+    let Some(link) = path.top().filter(|link| path.area() == LINKED && link.expires != Some(0)) else {
+        return Ok(false);
+    };
+    let Some(secret) = link.terms.link.as_ref().and_then(|terms| terms.author.token) else { return Ok(true) };
+    Ok(Roster::decode(Roster::row(&*tree.0)?.as_deref())?.tokens.values().any(|token| token.secret == secret))
+}
+
+/// Whether a pin is the preview of a file that has a private mark.
+fn is_private_preview(pin: &Pin, file: &NodePath, tree: &Tree) -> Result<bool> {
+    let Some(keeper) = file.node.keeper.filter(|_| file.node.preview == Some(StoredCid(pin.cid))) else {
+        return Ok(false);
+    };
+    let own = PinReader::new(tree.0.clone()).get(&tree.bundle(&keeper.0)?.pin.0)?;
+    Ok(own.is_some_and(|own| own.mark() == Some(false)))
 }
 
 /// Whether everybody may read all of a pin, whoever keeps a private copy of it. Only its added entries and its

@@ -61,6 +61,15 @@ enum ChainEnd {
     Wanted(Option<Cid>),
 }
 
+/// A version that no board has.
+enum EmptyVersion {
+    /// The version before it now waits for the one after it.
+    Bypassed(Pin),
+    /// It waits for the newest version. It may have been bypassed earlier, or be the first one. That stays, because a
+    /// disk with its blocks may come back.
+    Last(Pin),
+}
+
 impl PinService {
     pub fn keeps_replaced(&self) -> bool {
         self.local.cluster_version() >= version::REPLACEMENTS
@@ -150,23 +159,35 @@ impl PinService {
     }
 
     async fn review_replacements(&self, lagging: &[PeerId]) -> Result<()> {
-        let (mut claims, mut useless) = (self.replacements(), HashMap::new());
+        let (mut claims, mut useless, mut doubtful) = (self.replacements(), HashMap::new(), Vec::new());
+        let ids_of = |pin: &Pin| Vec::from_iter(pin.requests.iter().map(|claim| claim.id));
         while let Some(claim) = claims.try_next().await? {
-            let found = unless_outdated(self.review_claim(&claim, lagging).await)?;
-            useless.extend(
-                found
-                    .filter(|_| useless.len() < MAX_VERSIONS)
-                    .map(|pin| (pin.cid, Vec::from_iter(pin.requests.iter().map(|claim| claim.id)))),
-            );
+            match unless_outdated(self.review_claim(&claim, lagging).await)? {
+                Some(EmptyVersion::Bypassed(pin)) if useless.len() < MAX_VERSIONS => {
+                    useless.insert(pin.cid, ids_of(&pin));
+                }
+                Some(EmptyVersion::Last(pin)) if doubtful.len() < MAX_VERSIONS => {
+                    doubtful.push((claim, ids_of(&pin)))
+                }
+                _ => {}
+            }
         }
-        if useless.is_empty() {
+        if useless.is_empty() && doubtful.is_empty() {
             return Ok(());
         }
-        // A version goes only when no claim waits for it, since that claim would end too.
+        let mut earliest: HashMap<Cid, Timestamp> =
+            doubtful.iter().map(|(claim, _)| (claim.successor, claim.created)).collect();
+        let mut unwanted: HashSet<Cid> =
+            useless.keys().copied().chain(doubtful.iter().map(|(claim, _)| claim.id.cid)).collect();
         let mut claims = self.replacements();
         while let Some(claim) = claims.try_next().await? {
-            useless.remove(&claim.successor);
+            // A version goes only when no claim waits for it, since that claim would end too.
+            unwanted.remove(&claim.successor);
+            earliest.entry(claim.successor).and_modify(|first| *first = claim.created.min(*first));
         }
+        let later = doubtful.into_iter().filter(|(claim, _)| earliest[&claim.successor] < claim.created);
+        useless.extend(later.map(|(claim, ids)| (claim.id.cid, ids)));
+        useless.retain(|cid, _| unwanted.contains(cid));
         for (cid, ids) in useless {
             for id in ids.into_iter().filter(|_| self.local.leads()) {
                 unless_outdated(self.release(RequestId { cid, id }).await)?;
@@ -183,8 +204,8 @@ impl PinService {
     }
 
     /// Ends a claim, or moves it past a successor that was replaced before it arrived. Returns a version that
-    /// is of no more use.
-    async fn review_claim(&self, claim: &Replacement, lagging: &[PeerId]) -> Result<Option<Pin>> {
+    /// may be of no more use.
+    async fn review_claim(&self, claim: &Replacement, lagging: &[PeerId]) -> Result<Option<EmptyVersion>> {
         if self.has_expired(claim).await? {
             if self
                 .local
@@ -217,8 +238,12 @@ impl PinService {
             }
             return self.release(claim.id).await.map(|()| None);
         }
-        // The first version stays even if no board seems to have it: a disk with its blocks may come back.
-        let Some(next) = next else { return Ok(None) };
+        let Some(next) = next else {
+            let is_empty = before.hopeful == 0
+                && self.never_arrived(&old, before).await?
+                && self.is_on_no_board(&old).await;
+            return Ok(is_empty.then_some(EmptyVersion::Last(old)));
+        };
         if !self.never_arrived(&new, after).await? || after.hopeful > 0 && !self.is_on_no_board(&new).await {
             return Ok(None);
         }
@@ -227,7 +252,7 @@ impl PinService {
         } else {
             self.commit_replacement(old.cid, ReplacedClaim::Request(claim.id.id), next, None).await?;
         }
-        Ok(Some(new))
+        Ok(Some(EmptyVersion::Bypassed(new)))
     }
 
     /// Whether a pin was replaced before any board had it in full. A board that is off may have it.

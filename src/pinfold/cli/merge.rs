@@ -68,7 +68,9 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
     let options = Query::parse(&request.query.on("")[1..]).and_then(|query| add_options(&query));
     let Some(options) = options.ok().filter(|options| !options.pin.is_public()) else { return Ok(None) };
     let given = &options.import;
-    let chooses_cids = given.cid_version.is_some() || given.hash.is_some() || given.raw_leaves.is_some();
+    // Without `--replace`, a file that is sent again would get a twin instead of another CID.
+    let chooses_cids = request.args.replace.is_some()
+        && (given.cid_version.is_some() || given.hash.is_some() || given.raw_leaves.is_some());
     let Ok(import) = options.import.or(first.head.import.clone()).settle() else {
         return Ok(None);
     };

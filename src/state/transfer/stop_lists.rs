@@ -3,7 +3,7 @@
 //! Their folder outlives the cluster. A note in it says which cluster wrote the lists from which number on, so that
 //! a later cluster rotates none of its predecessor's (DESIGN 5.11).
 
-use super::{add_list, BackupRotation};
+use super::{add_list, make_room, BackupRotation};
 use crate::store::StateStore;
 use crate::{recoveries, PinReader, StateMachine};
 use pinfold_base::durable::write_private;
@@ -43,10 +43,11 @@ pub fn backup_if_changed(state: Arc<dyn StateStore>, cluster: u64, dir: &Path, m
         None if last_saved.is_some() && !hint::exists(&note) => 0,
         _ => lists.next_number(),
     };
+    make_room(&mut lists, &dir)?;
     if known != Some((cluster, lists.first_own)) {
         write_private(&note, format!("{cluster:016x} {}\n", lists.first_own).as_bytes())?;
     }
-    let description = describe(add_list(lists, &PinReader::new(state), &dir)?).unwrap_or_default();
+    let description = describe(add_list(lists, &PinReader::new(state))?).unwrap_or_default();
     // A missing marker only costs another export at the next stop.
     let _ = write_private(marker, description.as_bytes());
     Ok(())

@@ -47,6 +47,8 @@ fn only_what_differs_is_sent() {
     assert_eq!(peer.read("mm/f"), "six");
     peer.refuses(&["add", "--quick", &local], "needs --merge");
 
+    peer.does(&["add", "--merge", "--quick", "--cid-version=1", &local]);
+    assert_eq!(peer.names("mm"), ["f", "sub"]);
     let converted = nightly(&["--quick", "--cid-version=1"]);
     assert_eq!(converted, peer.does(&["add", "-Q", "--cid-version=1", "--name=other", &local]));
     fs::write(&small, "ten").expect("written");

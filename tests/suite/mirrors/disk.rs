@@ -404,6 +404,19 @@ fn a_sync_names_a_mirror_that_the_disk_has_nothing_for() {
 }
 
 #[test]
+fn a_good_read_of_the_same_disk_ends_the_report_of_its_damage() {
+    let sites = Sites::new(&[("log", "one")]);
+    let (boat, part) = (sites.boards().1, &sites.parts()[0]);
+    let whole = std::fs::read(part).unwrap();
+    boat.sync(&sites.stick);
+    for (bytes, has_problem) in [(&whole[..150], true), (&whole, false)] {
+        std::fs::write(part, bytes).unwrap();
+        boat.sync(&sites.stick);
+        assert_eq!(boat.mirror()["problem"].is_string(), has_problem);
+    }
+}
+
+#[test]
 fn the_progress_of_tiny_files_stays_below_its_total() {
     let files = Vec::from_iter((0..40).map(|number| number.to_string()));
     let sites = Sites::new(&Vec::from_iter(files.iter().map(|name| (name.as_str(), name.as_str()))));

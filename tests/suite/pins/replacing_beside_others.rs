@@ -219,6 +219,8 @@ fn a_version_that_was_restricted_while_it_waits_stays_so_in_a_restore() {
     board.does(&["backup", "--content", &early]);
     board.runs("access Tax --write=ann --owner=ann");
     board.does(&["backup", "--content", &late]);
+    board.does(&["restore", &late]);
+    assert_eq!(board.does(&["removed"]).matches("Tax/old").count(), 1);
     for (board, backup) in [(board, &early), (&fresh.peers[0], &late)] {
         board.does(&["restore", backup]);
         let boss = board.add_user("boss", &["--role=admin"]);
@@ -303,4 +305,17 @@ fn ending_the_wait_of_a_plain_pin_spares_the_added_file() {
     update(board, &cid_of(1), 2);
     board.does(&["pin", "rm", "--ns", &cid_of(1)]);
     assert_eq!(board.names(""), ["one"]);
+}
+
+#[test]
+fn a_restore_names_a_replaced_pin_that_would_open_a_private_copy() {
+    let cluster = opened();
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    let old = board.put("ann/copy", "the same bytes");
+    pin(board, &old, &[]);
+    update(board, &old, 2);
+    board.does(&["backup", "--content", &backup]);
+    board.does(&["pin", "rm", "--ns", &old]);
+    board.refuses(&["restore", &backup], "only restricted folders have its content");
 }

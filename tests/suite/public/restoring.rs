@@ -28,12 +28,16 @@ fn a_private_mark_by_path_holds_when_the_board_shares_everything() {
     let board = &home.peers[0];
     let (file, folder) =
         (board.put("file", "one"), board.does(&["add", "-Q", &home.local("added", &[("a", "two")])]));
+    assert_eq!(Login::default().ask(board, "PUT /previews/file", "GIF89a").0, 204);
+    let pins = board.lines("/allocations?tree=true");
+    let mut cids = pins.iter().map(|pin| pin["cid"].as_str().unwrap().to_owned());
+    let preview = cids.find(|cid| ![&file, &folder].contains(&cid)).unwrap();
     board.runs("mkdir changed; private file; private added");
     let said = board.ctl(&["private", "changed"]).stderr;
     assert!(String::from_utf8_lossy(&said).contains("would share it"));
     board.runs("public --all");
     catch_up(board, "later");
-    assert_eq!([&file, &folder].map(|cid| status(board, cid)), [404; 2]);
+    assert_eq!([&file, &folder, &preview].map(|cid| status(board, cid)), [404; 3]);
     board.runs("public file");
     becomes(200, || status(board, &file));
 }
@@ -86,12 +90,12 @@ fn a_restored_file_does_not_publish_the_rest_of_its_former_folder() {
     becomes(false, is_pinned);
     catch_up(board, "later");
     board.does(&["restore", &backup]);
-    becomes(false, || {
-        assert_eq!([&folder, &moved].map(|cid| status(board, cid)), [404; 2]);
-        is_pinned()
-    });
     let restored = board.does(&["ls", "--cid", "trip/a"]);
-    becomes(200, || status(board, &restored));
+    becomes(200, || {
+        let served = status(board, &restored);
+        assert_eq!([&folder, &moved].map(|cid| status(board, cid)), [404; 2]);
+        served
+    });
 }
 
 #[test]
@@ -109,6 +113,23 @@ fn a_link_that_ends_with_its_token_keeps_nothing_public_and_stays_ended() {
     board.does(&["restore", "--accounts", &backup]);
     assert_eq!(board.request("GET", link["path"].as_str().unwrap()).unwrap().0, 404);
     assert!(board.does(&["audit"]).contains("restored the users and tokens"));
+}
+
+#[test]
+fn a_link_that_is_restored_without_its_token_keeps_nothing_public() {
+    let (old, new) = (home(&json!({})), home(&json!({})));
+    let board = &old.peers[0];
+    board.add_user("ann", &[]);
+    let file = board.put("file", "one");
+    Login::named(board, &["phone", "--user=ann"]).json(board, "POST /links?file=file", "");
+    board.put("other", "two");
+    board.runs("rm file; removed --empty");
+    let (backup, board) = (back_up(&old), &new.peers[0]);
+    board.runs("token add phone");
+    board.ctl(&["restore", "--accounts", &backup]);
+    board.runs("public --all");
+    catch_up(board, "later");
+    assert_eq!((board.does(&["cat", &file]).as_str(), status(board, &file)), ("one", 404));
 }
 
 #[test]

@@ -129,8 +129,13 @@ impl PinRestore {
         let is_restored = existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))?;
         // A plain pin would add nothing to the claim that it stands for, and open what was restricted since.
         let is_superseded = match existing.as_ref().filter(|_| !is_restored && was_replaced(text)) {
-            Some(old) => old.replacements().next().is_some() || !tree.shows(old, &Viewer::Other)?,
-            None => false,
+            Some(old) if old.replacements().next().is_some() => true,
+            Some(old) if !tree.shows(old, &Viewer::Other)? => {
+                return Err(Error::conflict(
+                    "it is a replaced pin, and only restricted folders have its content now: pin it again to keep it",
+                ))
+            }
+            _ => false,
         };
         pin.only_requested |= is_superseded;
         let is_public = pin.mark() == Some(true) && !is_superseded;

@@ -52,7 +52,7 @@ pub(super) struct Scan {
     pub(super) import: ImportOptions,
     /// Whether equal size and time count as unchanged, without hashing.
     pub(super) is_quick: bool,
-    /// Whether the command names a CID version, a hash function or the kind of leaves.
+    /// Whether files are to be replaced if they lack the CID version, hash function or kind of leaves asked for.
     pub(super) chooses_cids: bool,
     pub(super) hashed: Counter,
     /// What the cluster has.
