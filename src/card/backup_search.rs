@@ -1,7 +1,7 @@
 //! Finds the backups on a disk, wherever they were put. The search runs in a process of its own, which alone
 //! has the disk mounted, and which a damaged disk may crash or keep busy.
 
-use crate::devices::{Device, CONTENT_MOUNT};
+use crate::devices::{self, Device, CONTENT_MOUNT};
 use crate::paths::CardPaths;
 use crate::programs;
 use pinfold_backup::inventory::open_regular;
@@ -82,7 +82,9 @@ const MIN_PARTITION: u64 = 129 << 20;
 
 pub fn search_disk(places: &CardPaths, disk: &Device) -> DiskFindings {
     // A search would get in the way of systemd, which is about to check and mount it.
-    if disk.is_for_content() && !disk.is_mounted_at(CONTENT_MOUNT) {
+    let is_any_mounted =
+        || devices::list().is_ok_and(|all| all.iter().any(|one| one.is_mounted_at(CONTENT_MOUNT)));
+    if disk.is_for_content() && !is_any_mounted() {
         return DiskFindings::default();
     }
     let mut parts = disk.parts();

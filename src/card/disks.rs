@@ -91,7 +91,7 @@ pub fn is_on_disk(places: &CardPaths) -> Result<bool> {
     Ok(peer::setting(places, KEY)?.is_some_and(|folder| folder == CONTENT))
 }
 
-fn store_on_disk(places: &CardPaths) -> StoreLocation {
+pub fn store_on_disk(places: &CardPaths) -> StoreLocation {
     StoreLocation { blocks: places.at(CONTENT), home: places.peer().path().to_owned() }
 }
 

@@ -74,6 +74,8 @@ fn erase_disk(places: &CardPaths) -> Result<bool> {
     }
     paths::remove(&store)?;
     rustix::fs::sync();
+    // With the note, an erase that is resumed would take the empty disk for another one.
+    paths::remove(&disks::store_on_disk(places).note())?;
     Ok(true)
 }
 

@@ -174,6 +174,8 @@ impl Browser {
 
     /// Chooses a file in an input, or types into it.
     pub fn choose(&self, selector: &str, file: &str) {
+        // A dialog may open only after a request.
+        self.wait(&format!("document.querySelector({}) !== null", json!(selector)));
         let found =
             self.post("/element", &json!({ "using": "css selector", "value": selector })).expect("an input");
         let element = found[ELEMENT].as_str().expect("an element");

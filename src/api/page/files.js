@@ -76,6 +76,9 @@ function showTiles() {
   const others = listing.folder?.next || listing.entries.length > shown ? listing.folder.count - entries.length : 0;
   at("more").hidden = others <= 0;
   at("more").textContent = `Show more of ${number(others)} others`;
+  // An observer reports only changes, and the button may still be near the screen.
+  whenSeen.unobserve(at("more"));
+  whenSeen.observe(at("more"));
   select(chosen());
 }
 
@@ -104,7 +107,6 @@ export function prepareFiles() {
   prepareKeys();
   at("names").parentNode.addEventListener("contextmenu", onRightClick);
   for (const event of ["click", "seen"]) at("more").addEventListener(event, () => { shown += PAGE; showEntries(false); });
-  whenSeen.observe(at("more"));
   onSearch(at("search"), showFiles);
   // A request to a board that has gone would hold up all later ones.
   document.addEventListener("answering", () => restart({ entries: listing.entries }));

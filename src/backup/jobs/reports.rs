@@ -124,7 +124,7 @@ pub fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
             "that this backup has only in part or not at all: try another backup",
         ),
         (report.without_content, "pin", "with missing or damaged content"),
-        (report.pins.refused, "pin", "that the cluster refused"),
+        (report.pins.refused, "pin", "that the cluster refused: check that it has enough boards and space"),
         (report.short_of_copies, "pin", "with too few copies: check the boards' free space"),
     ] {
         summary.missing.extend((count > 0).then(|| format!("{} {what}", counted(count, noun))));

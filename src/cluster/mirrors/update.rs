@@ -37,6 +37,9 @@ const MAX_PROBLEM: usize = 1_024;
 pub(super) const REFUSED: &str = "refused: ";
 const DAMAGED: &str =
     "the version is damaged or cut off, so the mirror stays as it is: the next trip or attempt sends the rest again";
+/// Which version that was is unknown, so any disk that can be read ends this problem.
+const DAMAGED_RECORD: &str =
+    "the version's record is damaged or cut off, so the mirror stays as it is: the next trip or attempt sends it again";
 /// A confirmation is recorded at least this often, in seconds. Recording every poll would wear the card.
 const CONFIRMATION_INTERVAL: u64 = 3_600;
 
@@ -200,8 +203,7 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
                 (mirror.confirmed, mirror.record, mirror.problem) = (now, offered.record.clone(), None)
             })
             .await?;
-        } else if self.mirror.problem.as_deref() == Some(DAMAGED) {
-            // The same disk has been read again.
+        } else if self.mirror.problem.as_deref() == Some(DAMAGED_RECORD) {
             self.commit(&[], &|mirror| mirror.problem = None).await?;
         }
         Ok(UpdateOutcome::Current)
@@ -298,12 +300,17 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         archive: BoxStream<'static, Result<Bytes>>,
         is_live: bool,
     ) -> Result<UpdateOutcome> {
-        let damaged = |error: Error| match error.kind() {
-            Kind::Invalid | Kind::Corrupt => Error::invalid(DAMAGED),
-            _ => error,
+        let damaged = |words: &'static str| {
+            move |error: Error| match error.kind() {
+                Kind::Invalid | Kind::Corrupt => Error::invalid(words),
+                _ => error,
+            }
         };
-        let mut blocks = car::CarReader::open(archive).await.map_err(damaged)?.into_blocks().map_err(damaged);
-        let Some(signed) = blocks.try_next().await? else { return Ok(UpdateOutcome::Incomplete) };
+        let mut blocks = car::CarReader::open(archive).await.map_err(damaged(DAMAGED_RECORD))?.into_blocks();
+        let Some(signed) = blocks.try_next().await.map_err(damaged(DAMAGED_RECORD))? else {
+            return Ok(UpdateOutcome::Incomplete);
+        };
+        let blocks = blocks.map_err(damaged(DAMAGED));
         let name = self.mirror.settings.name.clone();
         let record = verify_record(&name, &signed.data)?;
         let root =

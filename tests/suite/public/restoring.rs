@@ -4,6 +4,7 @@ use super::gateway::{get, home};
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::logins::Login;
+use crate::support::public::{set, with_gateway};
 use serde_json::json;
 
 fn back_up(cluster: &Cluster) -> String {
@@ -78,8 +79,12 @@ fn a_restore_keeps_the_private_marks_that_were_made_since() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_restored_file_does_not_publish_the_rest_of_its_former_folder() {
-    let home = home(&json!({}));
+    let mut home = Cluster::with(3, |_, config| {
+        with_gateway(config);
+        set(config, &json!({}));
+    });
     let board = &home.peers[0];
     board.add_user("ann", &[]);
     let files = [("a", "one"), ("b", "two"), ("c", "three")];
@@ -89,6 +94,10 @@ fn a_restored_file_does_not_publish_the_rest_of_its_former_folder() {
     let is_pinned = || board.request("GET", &format!("/allocations/{folder}")).unwrap().0 == 200;
     becomes(false, is_pinned);
     catch_up(board, "later");
+    // A board that is off delays the replacement of the restored pin.
+    let off = if home.leader() == 2 { 1 } else { 2 };
+    home.peers[off].stop();
+    let board = &home.peers[0];
     board.does(&["restore", &backup]);
     let restored = board.does(&["ls", "--cid", "trip/a"]);
     becomes(200, || {
