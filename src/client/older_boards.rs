@@ -27,6 +27,8 @@ pub const RESTORE_CLAIMS: Release = (0, 25);
 pub const HIDDEN_FILES: Release = (0, 26);
 /// `pin import --from-kubo`.
 pub const KUBO_IMPORT: Release = (0, 26);
+/// `private PATH` stores a mark.
+pub const PRIVATE_PATHS: Release = (0, 31);
 
 /// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
 /// never count as older.

@@ -16,6 +16,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod car;
+mod copy_dag;
 mod damage;
 pub mod embedded;
 mod hash_queue;
@@ -33,6 +34,7 @@ pub mod unixfs;
 mod upload;
 mod wanted;
 
+pub use copy_dag::copy_dag;
 pub use damage::{Damage, DamageSender};
 pub use embedded::blocks::Durability;
 pub use embedded::{Lease, PendingWrite};

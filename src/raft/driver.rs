@@ -25,6 +25,7 @@ mod idle_state;
 mod leader_state;
 mod members;
 mod messages;
+mod sole_voter;
 mod superseded;
 mod unknown_peers;
 
@@ -224,11 +225,7 @@ impl Driver {
         driver.note_members()?;
         driver.seed_election_timeout();
         if conf.voters == [driver.settings.raft_id] {
-            // A sole voter need not wait for the election timeout.
-            driver
-                .node
-                .campaign()
-                .map_err(|e| Error::internal(format!("Raft refuses to start an election: {e}")))?;
+            driver.lead_alone()?;
         }
         Ok(driver)
     }

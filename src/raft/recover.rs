@@ -45,6 +45,8 @@ pub struct Survivor {
     /// The members, as its state on disk knows them.
     pub members: Vec<Member>,
     pub removed: bool,
+    /// Its data is an older copy, so its log does not include the others' logs, however long it is.
+    pub is_rolled_back: bool,
 }
 
 /// The last entry of the log, or `applied` if a snapshot has superseded the log.
@@ -85,6 +87,7 @@ pub fn survey(log: &dyn LogStore, state: &Arc<dyn StateStore>) -> Result<Survivo
         applied,
         members: machine.members(),
         removed: machine.is_removed(incarnation.raft_id),
+        is_rolled_back: false,
     })
 }
 
@@ -138,7 +141,8 @@ pub fn recover(
     };
     // A term of its own, above any that the survivor heard of.
     let at = Applied { index: upto.index + 1, term: survivor.term.max(upto.term) + 1 };
-    machine.recover(at, &member, Recovery { from: survivor.cluster_id, upto })?;
+    let covered = if survivor.is_rolled_back { Applied::default() } else { upto };
+    machine.recover(at, &member, Recovery { from: survivor.cluster_id, upto: covered })?;
     machine.verify()?;
     state.flush()?;
     let hard_state = HardState { term: at.term, commit: at.index, ..HardState::default() };

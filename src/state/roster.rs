@@ -178,6 +178,10 @@ impl RosterChange {
 }
 
 impl Roster {
+    pub fn has_token(&self, secret: &Fingerprint) -> bool {
+        self.tokens.values().any(|token| token.secret == *secret)
+    }
+
     pub(crate) fn load(txn: &mut Transaction) -> Result<Roster> {
         Roster::decode(txn.get(Table::Meta, ROSTER_KEY)?.as_deref())
     }

@@ -18,9 +18,7 @@ use super::tree::Viewer;
 use super::PinReader;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::pins::MAX_ENTRY;
-use pinfold_base::space::VolumeSpace;
 use std::io::Write;
-use std::path::{Path, PathBuf};
 
 pub const KEEP_BACKUPS: usize = 5;
 /// Older lists may take one part in so many of the free space, which the databases need more.
@@ -36,25 +34,6 @@ pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
     Ok(state.count())
 }
 
-/// Exports to the next numbered file in `dir`, and removes all but the newest [`KEEP_BACKUPS`]. Returns the
-/// file's path.
-///
-/// # Errors
-/// When the state cannot be read or the folder cannot be written. The newest list, and the newest with pins, stay.
-pub fn backup(pins: &PinReader, dir: &Path) -> Result<PathBuf> {
-    let mut lists = BackupRotation::of(dir)?;
-    make_room(&mut lists, dir)?;
-    add_list(lists, pins)
-}
-
-fn make_room(lists: &mut BackupRotation, dir: &Path) -> Result<()> {
-    VolumeSpace::at(dir).map_or(Ok(()), |space| lists.shrink_to(space.free / FREE_SPACE_PART))
-}
-
-fn add_list(lists: BackupRotation, pins: &PinReader) -> Result<PathBuf> {
-    lists.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
-}
-
 #[cfg(test)]
 mod tests {
     use super::stop_lists::BESIDE_BACKUPS;
@@ -62,8 +41,10 @@ mod tests {
     use crate::seed::seed;
     use crate::store::memory::MemoryState;
     use crate::{version, Applied, Pin, PinMode, PinRequest, PinType};
+    use pinfold_base::space::VolumeSpace;
     use pinfold_base::types::json;
     use raft::eraftpb::ConfState;
+    use std::path::PathBuf;
     use std::sync::Arc;
 
     const CID: &str = "QmegC4srqQjb99iuoL7fzcUeXG6TYPeXUsW2WXEbpmVa7o";
@@ -168,15 +149,21 @@ mod tests {
     #[test]
     fn backups_are_numbered_and_five_are_kept() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let dir = dir.path().join("backups");
+        let (marker, dir) = (dir.path().join("marker"), dir.path().join("backups"));
         let pins = state_of(read(&format!("{{\"cid\":\"{CID}\"}}")).expect("pin"));
         for n in 1..=7 {
-            assert_eq!(backup(&pins, &dir).expect("backup"), dir.join(format!("pinset-{n:06}.ndjson")));
+            backup_if_changed(pins.tree().0, 1, &dir, &marker).expect("backup");
+            std::fs::remove_file(&marker).expect("a marker");
+            assert_eq!(
+                BackupRotation::of(&dir).expect("a folder").newest(),
+                Some(dir.join(format!("pinset-{n:06}.ndjson")))
+            );
         }
         let mut left: Vec<_> = std::fs::read_dir(&dir)
             .expect("ls")
             .map(|e| e.expect("entry").file_name().into_string().expect("text"))
             .collect();
+        left.retain(|name| name != ".cluster");
         left.sort();
         let expected: Vec<_> = (3..=7).map(|n| format!("pinset-{n:06}.ndjson")).collect();
         assert_eq!(left, expected);
@@ -219,6 +206,11 @@ mod tests {
         std::fs::remove_file(dir.join(".cluster")).expect("a note");
         std::fs::write(&marker, "0.30.0").expect("a marker");
         assert_eq!(numbers_after(1, 2, CID), [11, 12, 13, 14, 15]);
+        // A link to itself can be neither read nor examined.
+        std::fs::remove_file(dir.join(".cluster")).expect("a note");
+        std::os::unix::fs::symlink(".cluster", dir.join(".cluster")).expect("a link");
+        std::fs::write(&marker, "0.31.0").expect("a marker");
+        assert_eq!(numbers_after(1, 3, CID), [11, 12, 13, 14, 15, 16]);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 26;
+pub const SPOKEN: u16 = 27;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -111,9 +111,12 @@ pub const PRIVATE_SUCCESSORS: u16 = 25;
 /// from the files of a replaced folder.
 pub const ENDING_LINKS: u16 = 26;
 
+/// From this version on, a mirror's files record which of the source's files they are.
+pub const SOURCE_IDENTITIES: u16 = 27;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 26] = [
+const RELEASES: [((u64, u64), u16); 27] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -140,6 +143,7 @@ const RELEASES: [((u64, u64), u16); 26] = [
     ((0, 29), RESTORED_DELETIONS),
     ((0, 30), PRIVATE_SUCCESSORS),
     ((0, 31), ENDING_LINKS),
+    ((0, 32), SOURCE_IDENTITIES),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -293,8 +297,9 @@ mod tests {
             ("0.29.0", 24),
             ("0.30.0", 25),
             ("0.31.0", 26),
-            ("0.99.0+git", 26),
-            ("7.0.0", 26),
+            ("0.32.0", 27),
+            ("0.99.0+git", 27),
+            ("7.0.0", 27),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -86,22 +86,27 @@ impl FingerprintFile {
     }
 
     /// Looks up each key by binary search. The file must have been written in sorted order.
-    pub fn search_sorted(&self, keys: impl Iterator<Item = Fingerprint>) -> Vec<bool> {
-        let (file, count) = (File::open(&self.0).ok(), self.count().unwrap_or(0));
-        let find = |key: Fingerprint| {
+    pub fn search_sorted(&self, keys: impl Iterator<Item = Fingerprint>) -> Result<Vec<bool>> {
+        let count = self.count()?;
+        if count == 0 {
+            return Ok(keys.map(|_| false).collect());
+        }
+        let file = File::open(&self.0).context(self.0.display())?;
+        let contains = |key: Fingerprint| {
             let (mut range, mut entry) = (0..count, [0; 8]);
             while !range.is_empty() {
                 let middle = range.start.midpoint(range.end);
-                file.as_ref()?.read_exact_at(&mut entry, middle * size_of::<Fingerprint>() as u64).ok()?;
+                file.read_exact_at(&mut entry, middle * size_of::<Fingerprint>() as u64)
+                    .context(self.0.display())?;
                 match entry.cmp(&key.0) {
                     Ordering::Less => range.start = middle + 1,
                     Ordering::Greater => range.end = middle,
-                    Ordering::Equal => return Some(middle),
+                    Ordering::Equal => return Ok(true),
                 }
             }
-            None
+            Ok(false)
         };
-        keys.map(|key| find(key).is_some()).collect()
+        keys.map(contains).collect()
     }
 
     pub fn clear(&self) {
@@ -118,9 +123,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = FingerprintFile(folder.path().join("keys"));
         let keys = || (0..50).map(|n| Fingerprint::of(&[n]));
-        assert_eq!(file.search_sorted(keys()), [false; 50]);
+        assert_eq!(file.search_sorted(keys()).unwrap(), [false; 50]);
         file.append(&SortedFingerprints::from_iter(keys().step_by(2)).0).unwrap();
-        assert_eq!(file.search_sorted(keys()), [true, false].repeat(25));
+        assert_eq!(file.search_sorted(keys()).unwrap(), [true, false].repeat(25));
     }
 
     #[test]

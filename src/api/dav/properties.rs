@@ -13,6 +13,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::{escaped, TreePath};
 use pinfold_base::input::raw;
 use pinfold_files::{Checksums, Lock, LockRequest};
+use pinfold_state::tree::mirrors::SOURCE_IDENTITY;
 use pinfold_state::tree::{Entry, EntrySetting};
 use roxmltree::Node;
 use std::fmt::Write as _;
@@ -145,7 +146,8 @@ impl PropfindRequest {
 
     fn describe(&self, href: &str, entry: &Entry, path: &dyn Fn() -> Option<TreePath>) -> String {
         let stored = entry.properties.keys().map(String::as_str).filter(|key| {
-            ![CHECKSUMS, Checksums::PROPERTY].contains(key) && (self.is_single || !key.starts_with(WINDOWS))
+            ![CHECKSUMS, Checksums::PROPERTY, SOURCE_IDENTITY].contains(key)
+                && (self.is_single || !key.starts_with(WINDOWS))
         });
         let implied = ALLPROP
             .into_iter()

@@ -20,6 +20,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
 use pinfold_files::PinView;
 use pinfold_ipfs::car;
 use serde_json::Value;
@@ -121,7 +122,7 @@ async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<()> {
             return Err(Error::ipfs(upstream["Message"].as_str().unwrap_or("some blocks are missing")));
         }
     }
-    pins.pin_local_content(*root).await.map(drop)
+    pins.pin_local_content(*root, PinMode::Recursive).await.map(drop)
 }
 
 /// The roots that the archives of a form name, each once.

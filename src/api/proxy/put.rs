@@ -14,6 +14,7 @@ use hyper::header::{HeaderValue, CONTENT_TYPE};
 use hyper::{StatusCode, Uri};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content;
+use pinfold_base::types::PinMode;
 use pinfold_files::PinView;
 use serde_json::Value;
 
@@ -83,7 +84,7 @@ fn pinned(
 
 async fn pin_named(pins: &PinView, line: Value) -> Result<Value> {
     let cid = content::exact_cid(cid_in(&line)?)?;
-    pins.pin_local_content(cid).await?;
+    pins.pin_local_content(cid, PinMode::Direct).await?;
     Ok(line)
 }
 

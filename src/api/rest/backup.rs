@@ -127,7 +127,7 @@ impl Rest {
             Error::invalid("the request body must be JSON with the `sharing` and `secrets` of a backup")
         })?;
         let report = self.cluster.backups().restore_accounts(&saved, apply).await?;
-        if apply && !saved.secrets.roster.users.is_empty() {
+        if report.has_added_logins {
             self.audit(&call, "restored the users and tokens of a backup").await;
         }
         answer(&report)

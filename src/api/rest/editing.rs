@@ -120,10 +120,8 @@ impl Rest {
         ];
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
         let mut notes = Vec::new();
-        match public {
-            Some(true) => files.mark(&files.get(&path)?, true).await?,
-            Some(false) => notes.extend(files.mark_private(&files.get(&path)?).await?),
-            None => {}
+        if let Some(public) = public {
+            notes.extend(files.mark(&files.get(&path)?, public).await?);
         }
         if let Some(quota) = quota {
             files.set_quota(&path, quota).await?;

@@ -97,6 +97,7 @@ pub(super) async fn stat(files: &Files, node_path: &NodePath) -> Result<FileStat
         public: files.is_marked(node_path)?,
         writable: files.may_write(node_path)?,
         stored: None,
+        out_of_reach: None,
         notes: Vec::new(),
     })
 }
@@ -173,8 +174,9 @@ impl Rest {
         if switch(call, "copies")? {
             let summary = files.replica_summary(&node_path.node).await?;
             let left_out = if switch(call, "in-reach")? { summary.silent } else { 0 };
-            stat.stored =
-                Some((summary.copies, summary.wanted.saturating_sub(left_out).max(summary.wanted.min(1))));
+            let wanted = summary.wanted.saturating_sub(left_out).max(summary.wanted.min(1));
+            stat.stored = Some((summary.copies, wanted));
+            stat.out_of_reach = Some(summary.wanted - wanted).filter(|count| *count > 0);
         }
         if format == Some("stat") {
             return answer(&stat);

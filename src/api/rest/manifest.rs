@@ -1,7 +1,7 @@
 //! `/manifest/PATH`: what `pinfold add --merge` compares a local folder with.
 
 use super::add::add_options;
-use super::{as_json, no_content, Rest, RestCall};
+use super::{as_json, no_content, switch, Rest, RestCall};
 use crate::http::{streamed, Response};
 use crate::query::decode_cid;
 use bytes::Bytes;
@@ -36,7 +36,11 @@ impl Rest {
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
         if let Some(cid) = call.query.get("cid").map(decode_cid).transpose()? {
             let count = call.query.number("files")?.unwrap_or(0);
-            files.finish_merge(&files.get(&path)?, cid, count, &add_options(&call.query)?).await?;
+            let folder = files.get(&path)?;
+            files.finish_merge(&folder, cid, count, &add_options(&call.query)?).await?;
+            if !switch(&call, "uploaded")? {
+                files.check_boards_answer(&folder)?;
+            }
         }
         files.touch(&path, entries).await.map(|()| no_content())
     }

@@ -35,7 +35,10 @@ impl Rest {
             ("POST", "mirrors") => answer(&service.update_now(by, path).await?),
             ("DELETE", "mirrors") => service.detach(by, path).await.map(|()| no_content()),
             ("GET", "mirror-receipts") => answer(&service.receipt(by, path).await?),
-            ("POST", "mirror-imports") => answer(&service.import(by, path, call.body.boxed()).await?),
+            ("POST", "mirror-imports") => {
+                let unread_record = call.query.number("unread-record")?;
+                answer(&service.import(by, path, call.body.boxed(), unread_record).await?)
+            }
             ("GET", "mirror-disks") => answer(&service.disks(by).await?),
             ("GET", "mirror-sync") => answer(&service.sync_jobs(by).await?),
             ("POST", "mirror-sync") => {

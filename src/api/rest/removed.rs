@@ -90,8 +90,14 @@ impl Rest {
     }
 
     pub(super) async fn restore_removed(&self, call: &RestCall) -> Result<Response> {
-        let placed = self.editing(call).await?.restore(id(call.word(1))?).await?;
-        answer(&placement(&placed))
+        let files = self.editing(call).await?;
+        let placed = files.restore(id(call.word(1))?).await?;
+        let mut restored = placement(&placed);
+        // A failed read must not hide that the entry is back.
+        if runtime::unblock(move || files.is_shared(&placed.path)).await == Ok(true) {
+            restored["shared"] = true.into();
+        }
+        answer(&restored)
     }
 
     pub(super) async fn forget_removed(&self, call: &RestCall) -> Result<Response> {

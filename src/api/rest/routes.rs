@@ -137,7 +137,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.bring_back(&call).await;
         DELETE "/versions/NAME/.." Member Pinfold Holders "Drops an older version: `cid`.",
             |api, call| api.forget_version(&call).await;
-        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `zip`, `tar`, `preview`, `taken`), `search`, `cid`; `version=CID` for an older version; `pax=true` adds exact times and CIDs to a tar archive, and `omit-above=BYTES` leaves out the content of larger files, while `skip-lost=true` goes on after an entry that cannot be read, and marks it with `PINFOLD.lost`; `names=portable` makes the names in a ZIP archive valid on Windows; `copies=true` adds `stored`, how many boards have it and should, with `in-reach=true` of those that answer. `sort` (`name`, `date`, `size`, `type`) and `reverse` return up to `limit` entries, at most 5,000, with their total `count`, what the caller `can` do with each, and the `next` value for `after`.",
+        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `zip`, `tar`, `preview`, `taken`), `search`, `cid`; `version=CID` for an older version; `pax=true` adds exact times and CIDs to a tar archive, and `omit-above=BYTES` leaves out the content of larger files, while `skip-lost=true` goes on after an entry that cannot be read, and marks it with `PINFOLD.lost`; `names=portable` makes the names in a ZIP archive valid on Windows; `copies=true` adds `stored`, how many boards have it and should, with `in-reach=true` of those that answer, while `out_of_reach` counts the others. `sort` (`name`, `date`, `size`, `type`) and `reverse` return up to `limit` entries, at most 5,000, with their total `count`, what the caller `can` do with each, and the `next` value for `after`.",
             |api, call| api.read_file(&call).await;
         POST "/files/PATH/.." Member Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`. A move that leaves a copy in Removed returns its id as `left_in_removed`.",
             |api, call| api.create_file(call).await;
@@ -147,7 +147,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.remove_file(&call).await;
         GET "/manifest/PATH/.." Member Pinfold Holders "For `pinfold add --merge`: a line about the folder, and one for each entry below it that need not be sent again.",
             |api, call| api.manifest(&call).await;
-        PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB. With `cid`, `files` and the options of `POST /add`, it renews the folder's claim.",
+        PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB. With `cid`, `files` and the options of `POST /add`, it renews the folder's claim, and fails if too few boards answer, unless `uploaded=true` says that the merge has just stored files.",
             |api, call| api.touch_files(call).await;
         PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file; with `of=CID`, only if the file still has that content.",
             |api, call| api.put_preview(call).await;
@@ -155,7 +155,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.removed(&call).await;
         POST "/removed/empty" Member Pinfold Holders "Deletes everything in Removed for good; for a member, what was in their own folders.",
             |api, call| api.editing(&call).await?.forget(None).await.map(|()| no_content());
-        POST "/removed/ID" Member Pinfold Holders "Restores something.",
+        POST "/removed/ID" Member Pinfold Holders "Restores something. `shared` says that its folder is public, linked or offered.",
             |api, call| api.restore_removed(&call).await;
         DELETE "/removed/ID" Member Pinfold Holders "Deletes it for good.",
             |api, call| api.forget_removed(&call).await;
@@ -231,7 +231,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.mirrors("DELETE", call).await;
         GET "/mirror-receipts/PATH/.." Owner Pinfold Holders "What a mirror has, for `POST /deltas` at its source.",
             |api, call| api.mirrors("GET", call).await;
-        POST "/mirror-imports/PATH/.." Owner Pinfold Holders "Updates a mirror from the delta in the body.",
+        POST "/mirror-imports/PATH/.." Owner Pinfold Holders "Updates a mirror from the delta in the body. `unread-record`, the CRC-32 of its record, reports instead that the start of the delta cannot be read.",
             |api, call| api.mirrors("POST", call).await;
         GET "/mirror-disks" Admin Pinfold Holders "The disks in `cluster.mirror_places` of each board.",
             |api, call| api.mirrors("GET", call).await;

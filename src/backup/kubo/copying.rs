@@ -45,6 +45,8 @@ pub(super) struct Copier<'a> {
     /// The pins whose blocks were all sent, and so hashed, in this run.
     pub fresh: HashSet<u64>,
     pub broken: HashMap<u64, Rc<str>>,
+    /// Counts the pins that the cluster has ended. Their blocks are sent all the same, since newer pins may need them.
+    pub ended: u64,
 }
 
 impl KuboPin {
@@ -54,9 +56,9 @@ impl KuboPin {
 
     /// Whether a peer may have made this pin for a claim that can end. Peers give their pins no names.
     pub(super) fn may_be_a_peers(&self, finding: &PinFinding) -> bool {
-        matches!(finding.kept_by, KeptBy::OtherClaims | KeptBy::Restore)
-            && self.name.is_empty()
-            && self.is_direct == finding.is_direct
+        let is_claimed = matches!(finding.kept_by, KeptBy::OtherClaims | KeptBy::Restore)
+            && self.is_direct == finding.is_direct;
+        self.name.is_empty() && (is_claimed || finding.has_ended)
     }
 }
 
@@ -96,6 +98,9 @@ impl Copier<'_> {
         let mut started = VecDeque::from_iter(waiting.by_ref().take(READ_AHEAD));
         while let Some((pin, finding, root)) = started.pop_front() {
             started.extend(waiting.next());
+            let has_ended =
+                origin == Origin::Pin && finding.has_ended && !self.is_plain(pin, &finding, origin);
+            self.ended += u64::from(has_ended && !is_retry);
             let (cid, line) = (pin.cid.0, self.line(pin, &finding, origin));
             match root.map(block_on) {
                 Some(Ok(root)) => {
@@ -179,7 +184,7 @@ impl Copier<'_> {
                 let is_kept = if self.is_plain(&pin, &finding, origin) {
                     finding.kept_by == KeptBy::LastingPin
                 } else {
-                    origin != Origin::Pin || finding.kept_by != KeptBy::Restore
+                    origin != Origin::Pin || finding.kept_by != KeptBy::Restore || finding.has_ended
                 };
                 if !is_kept {
                     failed.push(pin);

@@ -122,6 +122,7 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
         walked,
         fresh,
         broken,
+        ended: 0,
     };
     copy(copier, &contents, &mut report).map_err(|failure| match failure {
         Failure::Transport(why) => {
@@ -157,6 +158,7 @@ fn copy(mut copier: Copier<'_>, contents: &KuboContents, report: &mut Report<'_>
     if copier.options.was_node != Some(false) {
         copier.move_unfinished(report)?;
     }
+    report.ended = copier.ended;
     report.short = copier.sender.sent.total.short;
     Ok(())
 }
@@ -172,7 +174,7 @@ fn check_unambiguous(destination: Destination<'_>, contents: &KuboContents) -> O
             .find(|(pin, finding)| pin.may_be_a_peers(finding))
         {
             return Err(Failure::Usage(format!(
-                "Kubo pins {}, which this cluster keeps as a file or for a limited time: add --former-node=yes if \
+                "Kubo pins {}, which this cluster keeps, or has kept, as a file or for a limited time: add --former-node=yes if \
                  one of its boards has used this Kubo, or else --former-node=no",
                 pin.cid.0
             )));

@@ -22,6 +22,8 @@ pub(super) struct Report<'a> {
     unread_keys: u64,
     /// Pins for which too few boards had room.
     pub short: u64,
+    /// Pins that the cluster had made in Kubo, and has ended since.
+    pub ended: u64,
     pub was_public: bool,
     pub has_changed: bool,
     /// Where Kubo's files go.
@@ -36,7 +38,16 @@ pub(super) fn describe(contents: &KuboContents, folder: &str) -> String {
 
 impl<'a> Report<'a> {
     pub fn new(out: &'a mut Output, folder: String) -> Self {
-        Report { out, folder, failed: 0, unread_keys: 0, short: 0, was_public: false, has_changed: false }
+        Report {
+            out,
+            folder,
+            failed: 0,
+            unread_keys: 0,
+            short: 0,
+            ended: 0,
+            was_public: false,
+            has_changed: false,
+        }
     }
 
     pub fn print(&mut self, lines: &[String], json: &Value) -> Outcome {
@@ -91,6 +102,12 @@ impl<'a> Report<'a> {
                 format!("Too few boards have room for all copies of {}.", counted(self.short, "pin"))
             }),
         );
+        lines.extend((self.ended > 0).then(|| {
+            format!(
+                "Not pinned again: {} that the cluster has ended since it left this Kubo.",
+                counted(self.ended, "pin")
+            )
+        }));
         let except = match self.failed + self.unread_keys {
             0 => String::new(),
             count => format!(", except for {} listed above", counted(count, "item")),
@@ -106,7 +123,7 @@ impl<'a> Report<'a> {
         );
         let sum = json!({
             "pins": contents.pins, "files": contents.files.map(|cid| cid.to_string()), "keys": contents.keys.len(),
-            "folder": self.folder,
+            "folder": self.folder, "ended": self.ended,
             "left_behind": self.failed + self.unread_keys, "changed": self.has_changed, "complete": self.is_complete(),
         });
         self.print(&lines, &sum)?;

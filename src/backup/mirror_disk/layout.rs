@@ -166,9 +166,13 @@ impl DiskFolder {
 
     /// `None` if it is missing or damaged.
     pub fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        let (Some(file), mut text) = (self.open_file(name)?, Vec::new()) else { return Ok(None) };
-        file.take(MAX_JSON).read_to_end(&mut text).map_err(|error| self.failed(error))?;
-        Ok(serde_json::from_slice(&text).ok())
+        Ok(self.read_small_file(name)?.and_then(|text| serde_json::from_slice(&text).ok()))
+    }
+
+    pub fn read_small_file(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        let (Some(file), mut bytes) = (self.open_file(name)?, Vec::new()) else { return Ok(None) };
+        file.take(MAX_JSON).read_to_end(&mut bytes).map_err(|error| self.failed(error))?;
+        Ok(Some(bytes))
     }
 
     pub fn begin_file(&self) -> Result<File> {

@@ -5,7 +5,7 @@ mod layout;
 mod parts;
 
 use hyper::Method;
-use layout::{Disk, DiskFolder, ReceiptFile, SourceFile, SOURCE_FILE};
+use layout::{Disk, DiskFolder, ReceiptFile, SourceFile, RECORD_FILE, SOURCE_FILE};
 use parts::{read_section, PartReader, PartWriter};
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::humanize;
@@ -154,12 +154,13 @@ fn update_mirror(client: &Client, disk: &Disk, mirror: &MirrorStatus) -> Outcome
 fn import(client: &Client, folder: &Arc<DiskFolder>, path: &str) -> Outcome<UpdateReport> {
     let parts = folder.parts()?;
     let progress = Progress::start("reading the disk", Unit::Bytes, parts.iter().map(|(_, size)| size).sum());
-    let send = |archive: Box<dyn Read + Send>| -> Outcome<UpdateReport> {
+    let send = |archive: Box<dyn Read + Send>, query: &str| -> Outcome<UpdateReport> {
         let body = UploadBody {
             content_type: "application/vnd.ipld.car".to_owned(),
             ..body_from(archive, "the disk", progress.counter())?
         };
-        let answer = client.upload(&route("/mirror-imports", path)?, body)?.read_whole(MAX_REPORT)?;
+        let answer =
+            client.upload(&(route("/mirror-imports", path)? + query), body)?.read_whole(MAX_REPORT)?;
         serde_json::from_slice(&answer).map_err(|error| {
             Failure::Transport(format!("unexpected answer to POST /mirror-imports: {error}"))
         })
@@ -170,17 +171,22 @@ fn import(client: &Client, folder: &Arc<DiskFolder>, path: &str) -> Outcome<Upda
         Ok(head) if head.is_empty() => car::header(&[]),
         Ok(head) => head,
         Err(error) => {
-            // The board records the damage for `mirror ls` and `overview` when it meets it too.
-            send(Box::new(PartReader::new(folder.clone(), parts).take(DAMAGED_HEAD)))?;
+            // The board records the damage for `mirror ls` and `overview`. One before 0.32 has to meet it too.
+            let record = folder.read_small_file(RECORD_FILE).ok().flatten();
+            let query = record.map(|record| format!("?unread-record={}", crc32fast::hash(&record)));
+            send(
+                Box::new(PartReader::new(folder.clone(), parts).take(DAMAGED_HEAD)),
+                &query.unwrap_or_default(),
+            )?;
             return Err(error.into());
         }
     };
     // The record alone tells whether the blocks are worth reading.
-    let report = send(Box::new(Cursor::new(head.clone())))?;
+    let report = send(Box::new(Cursor::new(head.clone())), "")?;
     if report.outcome != UpdateOutcome::Incomplete {
         return Ok(report);
     }
-    send(Box::new(Cursor::new(head).chain(archive)))
+    send(Box::new(Cursor::new(head).chain(archive)), "")
 }
 
 fn leave_receipt(client: &Client, folder: &DiskFolder, path: &str) -> Outcome {

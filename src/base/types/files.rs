@@ -109,6 +109,9 @@ pub struct FileStat {
     /// With `copies=true`, the actual and the wanted number of copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored: Option<(u16, u16)>,
+    /// With `in-reach=true`, how many wanted copies `stored` leaves out, because their boards do not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub out_of_reach: Option<u16>,
     /// Messages about the side effects of a change of settings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -35,6 +35,9 @@ pub struct AccountsReport {
     pub missing: Vec<String>,
     /// Items that exist in the cluster but differ from the backup.
     pub notes: Vec<String>,
+    /// Whether users or tokens were added.
+    #[serde(skip)]
+    pub has_added_logins: bool,
     #[serde(skip)]
     hides_files: bool,
 }
@@ -325,8 +328,10 @@ impl BackupService {
         if needed.is_empty() {
             return Ok(());
         }
+        let has_logins = !new.users.is_empty() || !new.tokens.is_empty();
         let merged = self.secrets.commit_secrets(needed, Command::Roster(RosterChange::merge(new))).await;
         if report.check("users, tokens and the certificate authority", merged)? {
+            report.has_added_logins = has_logins;
             log::info!(target: "accounts", "accounts were restored from a backup");
         }
         Ok(())

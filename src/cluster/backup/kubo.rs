@@ -1,6 +1,6 @@
 //! Tells `pin import --from-kubo` and `doctor` what the cluster has of a Kubo's content. See decision 63.
 
-use super::{BackupService, MAX_BLOCKS};
+use super::{former_kubo, BackupService, MAX_BLOCKS};
 use cid::Cid;
 use pinfold_base::advice::here;
 use pinfold_base::runtime::{self, boxed};
@@ -8,8 +8,9 @@ use pinfold_base::types::{PinMode, FOLLOW_KEY};
 use pinfold_base::{Error, Kind, Result};
 pub use pinfold_peer::placement::holdings::{CopyCheck, Holding};
 use pinfold_peer::principal::Principal;
-use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID};
 use pinfold_state::version;
+use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use serde::{Deserialize, Serialize};
 
 /// The answer to `GET /kubo`.
@@ -53,6 +54,9 @@ pub struct PinFinding {
     pub is_direct: bool,
     /// Only files in Removed keep it.
     pub is_removed: bool,
+    /// This board had pinned it in its former Kubo, for claims that have all ended.
+    #[serde(default)]
+    pub has_ended: bool,
 }
 
 impl BackupService {
@@ -92,12 +96,13 @@ impl BackupService {
                 )))
             })?,
         };
+        let former = FingerprintFile(self.local.settings.drained_file.with_file_name(former_kubo::PINS_FILE));
         let (files, local, network) =
             (self.files.view(by).adopting(), self.local.clone(), self.network.clone());
-        let finding = move |((cid, is_direct), copies): ((Cid, bool), Holding)| {
+        let finding = move |(((cid, is_direct), copies), was_ours): (((Cid, bool), Holding), bool)| {
             let Some(pin) = local.find(&cid)?.filter(|pin| is_direct || pin.mode == PinMode::Recursive)
             else {
-                return Ok(PinFinding { copies, ..PinFinding::default() });
+                return Ok(PinFinding { copies, has_ended: was_ours, ..PinFinding::default() });
             };
             match files.check_adoptable(&cid) {
                 Err(error) if error.kind() == Kind::Forbidden => return Ok(PinFinding::default()),
@@ -114,9 +119,19 @@ impl BackupService {
                 copies,
                 is_public: network.is_public_anywhere(&pin),
                 is_direct: pin.mode == PinMode::Direct,
+                has_ended: was_ours
+                    && other == KeptBy::Restore
+                    && local
+                        .tree()
+                        .restore_claim(&cid)?
+                        .is_some_and(|claim| claim.restore >= FIRST_IMPORT_ID),
                 is_removed: !lasts && files.is_only_removed(&cid)?,
             })
         };
-        runtime::unblock(move || pins.into_iter().zip(holdings).map(finding).collect()).await
+        runtime::unblock(move || {
+            let ours = former.search_sorted(pins.iter().map(|(cid, _)| Fingerprint::of(&cid.to_bytes())))?;
+            pins.into_iter().zip(holdings).zip(ours).map(finding).collect()
+        })
+        .await
     }
 }

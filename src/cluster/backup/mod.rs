@@ -19,6 +19,7 @@ mod accounts;
 mod begin;
 mod finish;
 mod format;
+pub mod former_kubo;
 pub mod kubo;
 mod links;
 mod pins;

@@ -1,6 +1,7 @@
 //! The UnixFS side of a version, through which other IPFS programs read it. Mirrors need only its root.
 
-use super::index::{malformed, IndexEntry, IndexKind, IndexReader};
+use super::entry::{IndexEntry, IndexKind};
+use super::index::{malformed, IndexReader};
 use super::storage::{block_of, if_found};
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -1,7 +1,8 @@
 //! Writes the index of a UnixFS folder that has none. What the previous index has under the same path and CID is not
 //! fetched again.
 
-use super::index::{check_extent, malformed, Index, IndexEntry, IndexKind, IndexReader, IndexWriter};
+use super::entry::{IndexEntry, IndexKind};
+use super::index::{check_extent, malformed, Index, IndexReader, IndexWriter};
 use cid::Cid;
 use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{stream, StreamExt as _, TryStreamExt as _};
@@ -129,6 +130,7 @@ fn unread(depth: usize, link: PbLink) -> IndexEntry {
         name,
         kind: IndexKind::Unreadable,
         content: Some(ContentRef { cid: StoredCid(link.cid), dag_size: link.size }),
+        identity: None,
         size: 0,
         modified: None,
         mode: None,

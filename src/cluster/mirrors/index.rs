@@ -3,6 +3,7 @@
 //! It is a UnixFS file whose chunks, the *pages*, end where their last entry says, so a change touches few of them.
 //! It names files without linking to them, so its pin keeps no content.
 
+use super::entry::IndexEntry;
 use super::storage::{block_of, if_found, WorkingUpload};
 use super::MirrorService;
 use bytes::{Buf as _, Bytes};
@@ -16,8 +17,7 @@ use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_ipfs::unixfs::node::{DataType, PbLink, PbNode, UnixFs};
 use pinfold_ipfs::unixfs::{BlockGetter, BlockSink};
 use pinfold_ipfs::Block;
-use pinfold_state::tree::{ContentRef, Entry, EntryId, EntryKind, FolderForm, StoredCid};
-use serde::{Deserialize, Serialize};
+use pinfold_state::tree::{ContentRef, EntryId, StoredCid};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -29,59 +29,6 @@ const MAX_PAGES: usize = 10_000;
 pub(super) const MAX_INDEX_BYTES: u64 = 256 << 20;
 /// A plan puts two levels above the entries of a mirror's folder.
 pub(super) const MAX_LEVELS: usize = MAX_DEPTH - 2;
-
-/// Encoded with postcard, so the fields must not change.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct IndexEntry {
-    /// 0 for the folder itself, which has no name.
-    pub depth: usize,
-    pub name: String,
-    pub kind: IndexKind,
-    /// A folder has it only if its blocks cannot be derived from its entries.
-    pub content: Option<ContentRef>,
-    /// 0 for a folder.
-    pub size: u64,
-    /// Nanoseconds since 1970.
-    pub modified: Option<i64>,
-    pub mode: Option<u32>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum IndexKind {
-    File,
-    Symlink(String),
-    Folder(FolderForm),
-    /// An entry of a foreign folder that nobody has provided, or that is not UnixFS.
-    Unreadable,
-}
-
-impl IndexEntry {
-    pub fn of(depth: usize, entry: Entry) -> IndexEntry {
-        let (kind, size) = match entry.body {
-            EntryKind::Folder(folder) => (IndexKind::Folder(folder.form), 0),
-            EntryKind::Symlink(target) => (IndexKind::Symlink(target), entry.size),
-            _ => (IndexKind::File, entry.size),
-        };
-        IndexEntry {
-            depth,
-            name: if depth == 0 { String::new() } else { entry.name },
-            kind,
-            content: entry.content,
-            size,
-            modified: Some(entry.modified),
-            mode: entry.mode,
-        }
-    }
-
-    pub fn is_folder(&self) -> bool {
-        matches!(self.kind, IndexKind::Folder(_))
-    }
-
-    /// The content of a file or symbolic link.
-    pub fn file(&self) -> Option<&ContentRef> {
-        self.content.as_ref().filter(|_| matches!(self.kind, IndexKind::File | IndexKind::Symlink(_)))
-    }
-}
 
 pub(super) fn malformed() -> Error {
     Error::invalid("the version's index is malformed: ask the source's owner for a new version")
@@ -114,7 +61,7 @@ pub(super) struct IndexWriter {
 impl IndexWriter {
     pub async fn push(&mut self, entry: &IndexEntry, sink: &mut dyn BlockSink) -> Result<()> {
         let start = self.page.len();
-        postcard::to_io(entry, &mut self.page).map_err(|error| Error::internal(error.to_string()))?;
+        entry.encode(&mut self.page)?;
         check_extent(self.entries, entry.depth, self.bytes + self.page.len() as u64)?;
         (self.entries, self.in_page) = (self.entries + 1, self.in_page + 1);
         let is_boundary = self.in_page >= MIN_PAGE_ENTRIES
@@ -220,8 +167,7 @@ impl IndexReader {
     }
 
     fn decode(&mut self) -> Result<IndexEntry> {
-        let (entry, rest): (IndexEntry, _) =
-            postcard::take_from_bytes(&self.rest).map_err(|_| malformed())?;
+        let (entry, rest) = IndexEntry::decode(&self.rest).ok_or_else(malformed)?;
         let is_placed = if self.count == 0 { entry.is_folder() } else { entry.depth > 0 };
         if !is_placed || entry.depth > self.deepest {
             return Err(malformed());

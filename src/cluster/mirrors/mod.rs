@@ -5,7 +5,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `index`, `folders`, `signing` | a version: its index, its UnixFS blocks, and its record |
+//! | `index`, `entry`, `folders`, `signing` | a version: its index, its UnixFS blocks, and its record |
 //! | `offers`, `versions`, `relay`, `delta` | a source: managing it, making a version, sending it |
 //! | `settings`, `update` | a mirror: managing it, and the steps of an update |
 //! | `holdings`, `losses`, `survey`, `intake`, `planning` | those steps: what it has, what it lacks, storing blocks, staging changes |
@@ -18,6 +18,7 @@
 
 mod delta;
 mod disk_jobs;
+mod entry;
 mod folders;
 mod foreign;
 mod holdings;

@@ -1,7 +1,8 @@
 //! Stages the [changes](PlanAction) that turn a mirror's folder into a version, by reading both in the same order.
 
+use super::entry::{FileIdentity, IndexEntry, IndexKind};
 use super::holdings::Holdings;
-use super::index::{Index, IndexEntry, IndexKind};
+use super::index::Index;
 use super::storage::working_folder;
 use super::survey::{FileState, Surveyor};
 use super::MirrorService;
@@ -17,12 +18,12 @@ use pinfold_ipfs::car;
 use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_state::codec::cut;
-use pinfold_state::tree::mirrors::{PlanAction, SkippedEntries};
+use pinfold_state::tree::mirrors::{PlanAction, SkippedEntries, SOURCE_IDENTITY};
 use pinfold_state::tree::{
     ContentRef, Entry, EntryId, EntryKind, Folder, Lookup as _, Node, NodePath, Op, OpBatch,
     ReplicationFactors, TreeWalk, ROOT, STAGED,
 };
-use pinfold_state::Pin;
+use pinfold_state::{version, Pin};
 use std::iter::Peekable;
 
 const MAX_LISTED: usize = 20;
@@ -30,6 +31,10 @@ const MAX_LISTED_PATH: usize = 1_024;
 const MAX_LINK_TARGET: usize = 4_096;
 const UNAVAILABLE: &str = "the source could not provide it";
 const MALFORMED: &str = "it is not a valid file";
+
+fn identity_of(file: &Entry) -> Option<FileIdentity> {
+    file.properties.get(SOURCE_IDENTITY)?.parse().ok()
+}
 
 /// A folder whose entries are being compared.
 struct Level {
@@ -84,7 +89,9 @@ impl<'a> Planner<'a> {
         planner.batch.push([Op::put(STAGED, working_folder(id), true)?]);
         planner.open(ROOT, "", true);
         let mut entries = index.entries(&service.blocks()?);
-        while let Some(entry) = entries.next().await? {
+        let keeps_identities = service.local.tree().speaks(version::SOURCE_IDENTITIES)?;
+        while let Some(mut entry) = entries.next().await? {
+            entry.identity.take_if(|_| !keeps_identities);
             // Anything deeper is in a folder that was skipped.
             if entry.depth < planner.levels.len() {
                 planner.close_levels(entry.depth + 1).await?;
@@ -169,7 +176,10 @@ impl<'a> Planner<'a> {
         };
         // Listings are paginated by time, so every entry gets a distinct one.
         self.plan.last_created += 1;
-        let entry = Entry::new(new_id()?, &new.name, body, self.plan.last_created);
+        let mut entry = Entry::new(new_id()?, &new.name, body, self.plan.last_created);
+        entry
+            .properties
+            .extend(new.identity.map(|identity| (SOURCE_IDENTITY.to_owned(), identity.to_string())));
         Ok(Box::new(Entry { modified: new.modified.unwrap_or(entry.modified), mode: new.mode, ..entry }))
     }
 
@@ -183,6 +193,7 @@ impl<'a> Planner<'a> {
         }
         let modified = new.modified.unwrap_or(old.modified);
         if pin.is_some()
+            || new.identity.is_some_and(|identity| identity_of(&old) != Some(identity))
             || (modified, new.mode, &new.name) != (old.modified, old.mode, &old.name)
             || old.as_folder().is_some_and(|folder| new.kind != IndexKind::Folder(folder.form))
         {
@@ -209,7 +220,7 @@ impl<'a> Planner<'a> {
             (entry.content, entry.keeper, entry.size) =
                 (Some(ContentRef { dag_size, ..*file }), pin.as_ref().map(|_| file.cid), new.size);
             if let Some(old) = old.filter(|old| !old.is_folder()) {
-                if new.size == 0 || !self.is_other_file(&file.cid.0, &old)? {
+                if self.continues(new, &file.cid.0, &old)? {
                     entry.line = old.line;
                 }
             }
@@ -230,11 +241,15 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Whether this content was moved or copied over `old`, whose links and mark it must not get.
-    fn is_other_file(&self, content: &Cid, old: &Node) -> Result<bool> {
+    /// Whether a file is a new version of `old`, and so gets its links and its mark. Its content must not have been
+    /// moved or copied there from another of the mirror's files.
+    fn continues(&self, new: &IndexEntry, content: &Cid, old: &Node) -> Result<bool> {
+        if new.identity.zip(identity_of(old)).is_some_and(|(new, old)| new != old) {
+            return Ok(false);
+        }
+        let is_known = self.holdings.had_file(content)? || self.holdings.only_removed.contains(content)?;
         let is_version = |version: &Node| version.cid() == Some(*content);
-        Ok((self.holdings.had_file(content)? || self.holdings.only_removed.contains(content)?)
-            && !self.service.local.tree().versions(old.line)?.iter().any(is_version))
+        Ok(new.size == 0 || !is_known || self.service.local.tree().versions(old.line)?.iter().any(is_version))
     }
 
     /// The operation that pins a file where its blocks are; `None` if its CID is too long for a pin.

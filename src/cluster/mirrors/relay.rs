@@ -1,6 +1,7 @@
 //! A mirror that is offered onwards must not pass off what it lacks as deleted.
 
-use super::index::{IndexEntry, IndexKind, IndexReader};
+use super::entry::{IndexEntry, IndexKind};
+use super::index::IndexReader;
 use super::MirrorService;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};

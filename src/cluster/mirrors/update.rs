@@ -37,9 +37,6 @@ const MAX_PROBLEM: usize = 1_024;
 pub(super) const REFUSED: &str = "refused: ";
 const DAMAGED: &str =
     "the version is damaged or cut off, so the mirror stays as it is: the next trip or attempt sends the rest again";
-/// Which version that was is unknown, so any disk that can be read ends this problem.
-const DAMAGED_RECORD: &str =
-    "the version's record is damaged or cut off, so the mirror stays as it is: the next trip or attempt sends it again";
 /// A confirmation is recorded at least this often, in seconds. Recording every poll would wear the card.
 const CONFIRMATION_INTERVAL: u64 = 3_600;
 
@@ -82,6 +79,11 @@ pub(super) struct Update<'a> {
     has_read_files: bool,
     has_read_lost: bool,
     _turn: smol::lock::MutexGuardArc<()>,
+}
+
+/// The problem of a delta whose record could not be read. Reading that very record ends it.
+fn damaged_record(checksum: u32) -> String {
+    format!("the record {checksum:08x} is damaged or cut off, so the mirror stays as it is: the next trip sends it again")
 }
 
 pub(super) fn superseded() -> Error {
@@ -180,6 +182,9 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
     /// Returns the outcome if the mirror needs no block of this version.
     #[boxed]
     pub async fn judge(&mut self, offered: &OfferedVersion) -> Result<Option<UpdateOutcome>> {
+        if self.mirror.problem == Some(damaged_record(crc32fast::hash(&offered.record))) {
+            self.commit(&[], &|mirror| mirror.problem = None).await?;
+        }
         if is_older(&offered.resolution, &self.mirror.resolution)? {
             return Ok(Some(UpdateOutcome::Older));
         }
@@ -203,8 +208,6 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
                 (mirror.confirmed, mirror.record, mirror.problem) = (now, offered.record.clone(), None)
             })
             .await?;
-        } else if self.mirror.problem.as_deref() == Some(DAMAGED_RECORD) {
-            self.commit(&[], &|mirror| mirror.problem = None).await?;
         }
         Ok(UpdateOutcome::Current)
     }
@@ -227,8 +230,11 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
                 mirror.record.clone_from(&offered.record);
             }
             mirror.resolution = after_former_keys(&offered.resolution, &mirror.resolution);
-            (mirror.stage, mirror.index, mirror.needed_bytes, mirror.problem) =
-                (stage, Some(stored.entry), needed_bytes, None);
+            // Reading the present version again does not bring the one that has failed.
+            if offered.is_news || mirror.stage != MirrorStage::Current {
+                mirror.problem = None;
+            }
+            (mirror.stage, mirror.index, mirror.needed_bytes) = (stage, Some(stored.entry), needed_bytes);
         })
         .await?;
         stored.pending.done();
@@ -300,17 +306,14 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         archive: BoxStream<'static, Result<Bytes>>,
         is_live: bool,
     ) -> Result<UpdateOutcome> {
-        let damaged = |words: &'static str| {
-            move |error: Error| match error.kind() {
-                Kind::Invalid | Kind::Corrupt => Error::invalid(words),
-                _ => error,
-            }
+        let damaged = |error: Error| match error.kind() {
+            Kind::Invalid | Kind::Corrupt => Error::invalid(DAMAGED),
+            _ => error,
         };
-        let mut blocks = car::CarReader::open(archive).await.map_err(damaged(DAMAGED_RECORD))?.into_blocks();
-        let Some(signed) = blocks.try_next().await.map_err(damaged(DAMAGED_RECORD))? else {
+        let mut blocks = car::CarReader::open(archive).await.map_err(damaged)?.into_blocks().map_err(damaged);
+        let Some(signed) = blocks.try_next().await? else {
             return Ok(UpdateOutcome::Incomplete);
         };
-        let blocks = blocks.map_err(damaged(DAMAGED));
         let name = self.mirror.settings.name.clone();
         let record = verify_record(&name, &signed.data)?;
         let root =
@@ -408,15 +411,20 @@ impl MirrorService {
         self.begin_for_disk(by, path).await?.receipt().await
     }
 
+    /// A caller that cannot read the start of the archive gives the CRC-32 of the record that belongs there.
     #[boxed]
     pub async fn import(
         &self,
         by: &Principal,
         path: &TreePath,
         archive: BoxStream<'static, Result<Bytes>>,
+        unread_record: Option<u32>,
     ) -> Result<UpdateReport> {
         let mut update = self.begin_for_disk(by, path).await?;
-        let outcome = update.receive(archive, false).await;
+        let outcome = match unread_record {
+            Some(checksum) => Err(Error::invalid(damaged_record(checksum))),
+            None => update.receive(archive, false).await,
+        };
         Ok(UpdateReport { outcome: update.end(outcome).await?, mirror: self.mirror_status(update.id)? })
     }
 

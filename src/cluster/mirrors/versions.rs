@@ -1,7 +1,8 @@
 //! Makes the versions of a source. Nothing is signed before its number and its CID are committed.
 
+use super::entry::IndexEntry;
 use super::folders::{self, NoSink};
-use super::index::{Index, IndexEntry, IndexWriter};
+use super::index::{Index, IndexWriter};
 use super::offers::not_offered;
 use super::relay::MissingEntries;
 use super::signing::{path_of, verify_record};
@@ -17,6 +18,7 @@ use pinfold_public::ipns::IpnsRecord;
 use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::mirrors::{MirrorLookup as _, Source, SourceVersion};
 use pinfold_state::tree::{EntryId, Lookup as _, StoredCid, Tree, ROOT};
+use pinfold_state::version::SOURCE_IDENTITIES;
 use smol::lock::Semaphore;
 use std::sync::Arc;
 
@@ -148,6 +150,8 @@ async fn write_index(
     let (mut missing, mut writer) =
         (MissingEntries::below(service, &snapshot, &path).await?, IndexWriter::default());
     writer.push(&IndexEntry::of(0, *path.node.entry), sink).await?;
+    // An older board would write the same folder without them, and so make another version.
+    let has_identities = snapshot.speaks(SOURCE_IDENTITIES)?;
     let mut below = runtime::unblocked(snapshot.walk(folder));
     // The depth of a stale entry that was left out, whose contents must be left out too.
     let mut stale_depth = usize::MAX;
@@ -168,7 +172,10 @@ async fn write_index(
             }
         }
         match own {
-            Some(entry) => writer.push(&entry, sink).await?,
+            Some(mut entry) => {
+                entry.identity.take_if(|_| !has_identities);
+                writer.push(&entry, sink).await?;
+            }
             None if next.is_none() => break,
             None => {}
         }

@@ -45,11 +45,7 @@ impl LaterSharing {
 
     /// Whether strangers get what is in this folder, no matter since when.
     pub fn covers(&self, folder: &NodePath) -> bool {
-        folder.nodes().any(|node| {
-            [&self.marked, &self.linked, &self.linked_before, &self.offered]
-                .iter()
-                .any(|ids| ids.contains(&node.id))
-        })
+        folder.nodes().any(|node| self.shared().any(|ids| ids.contains(&node.id)))
     }
 
     /// Whether strangers would get what a restore puts into `present`.
@@ -65,7 +61,7 @@ impl LaterSharing {
 
     /// Whether strangers would get an item that is taken out of Removed. Its folder may be gone, or have moved.
     pub fn covers_origin(&self, tree: &Tree, origin: &RemovalOrigin) -> Result<bool> {
-        if self.shared().next().is_none() {
+        if self.shared().all(BTreeSet::is_empty) {
             return Ok(false);
         }
         let mut by_path = tree.root()?;
@@ -78,16 +74,21 @@ impl LaterSharing {
         Ok(self.covers(&by_path) || tree.path_to(origin.folder)?.is_some_and(|folder| self.covers(&folder)))
     }
 
-    fn shared(&self) -> impl Iterator<Item = EntryId> + '_ {
-        [&self.marked, &self.linked, &self.linked_before, &self.offered].into_iter().flatten().copied()
+    fn shared(&self) -> impl Iterator<Item = &BTreeSet<EntryId>> {
+        [&self.marked, &self.linked, &self.linked_before, &self.offered].into_iter()
     }
 }
 
 impl Files {
+    /// Whether a mark, link or offer gives an entry to strangers. Blocks.
+    pub fn is_shared(&self, path: &str) -> Result<bool> {
+        Ok(LaterSharing::find(self, Some(&[]))?.covers(&self.get(&TreePath::parse(path)?)?))
+    }
+
     /// Whether strangers get what is in a folder, or in one below it that the viewer sees. Blocks.
     pub(crate) fn has_shared_part(&self, folder: &NodePath) -> Result<bool> {
         let sharing = LaterSharing::find(self, Some(&[]))?;
-        for id in sharing.shared() {
+        for &id in sharing.shared().flatten() {
             let is_inside = |shared: NodePath| {
                 shared.node.is_folder()
                     && self.principal.sees(shared.access())

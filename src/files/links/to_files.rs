@@ -42,10 +42,7 @@ impl FileService {
         let is_in_time = link.expires.is_some_and(|end| self.local.accounts().clock.now().unix_nanos() < end);
         let Some(terms) = link.terms.link.as_ref().filter(|_| is_in_time) else { return Ok(is_in_time) };
         let roster = self.local.accounts().roster()?;
-        let has_token = terms
-            .author
-            .token
-            .is_none_or(|secret| roster.tokens.values().any(|token| token.secret == secret));
+        let has_token = terms.author.token.is_none_or(|secret| roster.has_token(&secret));
         let may_write =
             terms.author.user.as_ref().and_then(|user| roster.role(user)).is_none_or(Role::writes);
         Ok(has_token && (terms.upload.is_none() || may_write))

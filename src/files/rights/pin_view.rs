@@ -15,7 +15,7 @@ use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
 use pinfold_peer::pins::{PinService, UnfetchedRemoval};
 use pinfold_state::tree::{Lookup as _, RestoreLookup as _, ROOT};
-use pinfold_state::{Command, Member, Pin, RequestId};
+use pinfold_state::{Command, Member, Pin, PinMode, RequestId};
 use pinfold_tracker::StatusFilter;
 use smol::lock::RwLockReadGuardArc;
 use std::collections::BTreeMap;
@@ -292,11 +292,13 @@ impl PinView {
     }
 
     /// Pins content that the caller has stored in this board's node. Permissions are still checked, because
-    /// an archive can name a root without containing its blocks.
+    /// an archive can name a root without containing its blocks. `uploaded` says whether the caller has sent
+    /// the whole DAG, or only its root.
     #[boxed]
-    pub async fn pin_local_content(&self, cid: Cid) -> Result<Pin> {
+    pub async fn pin_local_content(&self, cid: Cid, uploaded: PinMode) -> Result<Pin> {
         self.0.check_pinning(cid, &PinOptions::default()).await?;
-        self.changing()?.pin_local_content(cid).await
+        self.changing()?;
+        self.0.service.pin_local_content(cid, uploaded).await
     }
 
     /// The request that currently holds a name.

@@ -57,24 +57,24 @@ impl Files {
         Ok(cid.filter(|_| pin.is_some_and(|pin| pin.mark() == Some(true))))
     }
 
+    /// Returns a note if no mark can keep a private entry from boards that may later share everything.
     #[boxed]
-    pub async fn mark(&self, what: &NodePath, public: bool) -> Result<()> {
+    pub async fn mark(&self, what: &NodePath, public: bool) -> Result<Option<String>> {
         self.principal.check_admin("publish")?;
         self.check_owner(what)?;
-        if public {
+        let note = if public {
             self.service.network.change_publicity(PublicChange::MarkEntry(what.node.id, true)).await?;
+            None
         } else {
-            self.check_private(what)?;
-            self.unmark(what).await?;
-        }
+            self.mark_private(what).await?
+        };
         self.audit(&marking(&audited(&what.path(), what.access()), public)).await;
-        Ok(())
+        Ok(note)
     }
 
-    /// Keeps an entry from boards that may later share everything. Returns a note if no mark can do that.
-    #[boxed]
-    pub async fn mark_private(&self, what: &NodePath) -> Result<Option<String>> {
-        self.mark(what, false).await?;
+    async fn mark_private(&self, what: &NodePath) -> Result<Option<String>> {
+        self.check_private(what)?;
+        self.unmark(what).await?;
         let is_common = Viewer::Other.sees(what.access()) && !self.is_mirrored(what)?;
         let Some(node) = self.tree.node(what.node.id)?.filter(|_| is_common) else { return Ok(None) };
         // All empty files share one pin.

@@ -34,6 +34,7 @@ mod folders;
 mod gaps;
 mod holder;
 mod listing;
+mod local_content;
 mod outline;
 mod partial;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::subtree::own_copies;
 use crate::uploads::add::AddOptions;
 use crate::Files;
 use cid::Cid;
+use pinfold_allocator::domain;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_state::tree::{
@@ -116,19 +117,20 @@ impl Files {
         if is_added && folder.node.terms.claim.added().is_some() {
             self.service.pins.lift_expiry(cid).await?;
         }
-        self.check_boards_answer(folder)
+        Ok(())
     }
 
     /// A merge that sends nothing must not succeed where the same upload would be refused.
-    fn check_boards_answer(&self, folder: &NodePath) -> Result<()> {
-        let consensus = self.service.local.consensus();
-        let answering =
-            consensus.members().iter().filter(|member| !member.witness && consensus.answers(member)).count();
+    pub fn check_boards_answer(&self, folder: &NodePath) -> Result<()> {
+        let (consensus, domain_of) = (self.service.local.consensus(), self.service.metrics.domains());
+        let members = consensus.members();
+        let holders = members.iter().filter(|member| !member.witness && consensus.answers(member));
+        let answering = domain::machines(holders.map(|member| domain_of(&member.peer_id)));
         match folder.min_boards().filter(|min| answering < usize::from(*min)) {
             None => Ok(()),
             Some(min) => Err(Error::full(format!(
-                "uploads to this folder wait for {min} boards, but only {answering} can be reached: bring the others \
-                 back, or lower the number with `copies --min`"
+                "uploads to this folder wait for {min} boards, but only {answering} on different machines can be \
+                 reached: bring the others back, or lower the number with `copies --min`"
             ))),
         }
     }

@@ -134,9 +134,10 @@ impl Kubo {
                 match state {
                     Ok(BlockState::Damaged) => damaged.push(block.clone()),
                     // Not every service returns its blocks.
-                    Ok(BlockState::Unreadable(error)) if self.serves_its_blocks().await == Ok(true) => {
+                    Ok(BlockState::Unreadable(error)) if self.serves_its_blocks().await? => {
                         return Err(error)
                     }
+                    Err(error) if error.kind() != Kind::TooLarge => return Err(error),
                     Ok(_) | Err(_) => {}
                 }
             }

@@ -105,7 +105,7 @@ fn is_in_open_link(path: &NodePath, tree: &Tree) -> Result<bool> {
         return Ok(false);
     };
     let Some(secret) = link.terms.link.as_ref().and_then(|terms| terms.author.token) else { return Ok(true) };
-    Ok(Roster::decode(Roster::row(&*tree.0)?.as_deref())?.tokens.values().any(|token| token.secret == secret))
+    Ok(Roster::decode(Roster::row(&*tree.0)?.as_deref())?.has_token(&secret))
 }
 
 /// Whether a pin is the preview of a file that has a private mark.

@@ -144,11 +144,18 @@ impl PinService {
         // Its owner may have removed a pin since the last comparison.
         let (found, differences) = async_channel::bounded(PAGE);
         futures::future::join(self.local.tracker().sync_all(found), differences.count()).await.0?;
+        let take_turn = || {
+            self.uploads.try_write_arc().ok_or_else(|| {
+                Error::conflict(
+                    "an upload to this peer's IPFS daemon is in progress: collect garbage afterwards",
+                )
+            })
+        };
+        // The check can take hours, so it neither precedes a certain refusal nor holds up uploads.
+        drop(take_turn()?);
         self.check_links().await?;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
-        let turn = self.uploads.try_write_arc().ok_or_else(|| {
-            Error::conflict("an upload to this peer's IPFS daemon is in progress: collect garbage afterwards")
-        })?;
+        let turn = take_turn()?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
         self.pin_what_is_here().await?;
         self.check_no_last_copies().await?;

@@ -273,7 +273,11 @@ commands! {
 
     Private = command("private", Programs::P, CommandSide::Local, "Takes this board off the public network, or marks content as private")
         .args("[path or CID]", 0, 1)
-        .completed_by(Values::Path) => {
+        .completed_by(Values::Path)
+        .details(
+            "A private mark also holds after `pinfold public --all`. A path gets one only if it has a pin of its own, as a \
+             file or an unchanged added folder does. Otherwise its public marks end, and the command says so.",
+        ) => {
         [what: Option<String>]
     }
 
@@ -334,7 +338,7 @@ commands! {
         .args("<name>", 1, 1)
         .details(
             "Without a flag, a terminal is asked about the user's private folder. Otherwise it is kept as \"NAME (removed)\", \
-             for the admins to hand over or remove.",
+             for the admins to hand over or remove. The offers of the restricted folders that the user could read end.",
         ) => {
         remove_folder: bool = Flag::switch("remove-folder", &[], "move their private folder to Removed"),
         give_to: Option<String> = Flag::value("give-to", &[], "USER", "hand their private folder over to this user"),
@@ -751,7 +755,8 @@ commands! {
         .details(
             "The time is a date (2026-12-24), a date and time in UTC, or a span such as 3d. What was removed or \
              replaced since comes back, moves are undone, and what was added or restored since goes to Removed. What cannot be \
-             taken back is listed, and the exit code is then 1.",
+             taken back is listed, and the exit code is then 1. What comes back into a public, linked or offered folder is \
+             shared too; the dry run warns of that.",
         ) => {
         dry_run: bool = Flag::switch("dry-run", &[], "list what would change, and change nothing"),
         [words: Vec<String>]
@@ -849,7 +854,8 @@ commands! {
         .args("<CID or path>", 0, 1)
         .details(
             "Ends the pin of the CID and its pinning-service requests. If it has no pin, it takes what `pinfold add` \
-             made with this CID out of the file tree; by name, only that entry. Other files with the same content stay.",
+             made with this CID out of the file tree; by name, only that entry. Other files with the same content stay. \
+             A pin that waits for its replacement counts as a pin.",
         ) => {
         unfetched: bool = Flag::switch("unfetched", &[], "instead of one CID: all failed pins of which nothing has ever \
             arrived, and that replace nothing"),

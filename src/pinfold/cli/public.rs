@@ -10,8 +10,10 @@ use pinfold_base::error::{Error, Kind};
 use pinfold_base::humanize::bytes;
 use pinfold_base::input::content;
 use pinfold_base::log::plain;
-use pinfold_base::types::{ConsensusHealth, FileStat, PublicScope, PublicStatus};
+use pinfold_base::major_minor;
+use pinfold_base::types::{ConsensusHealth, FileStat, PublicScope, PublicStatus, VersionInfo};
 use pinfold_client::failure::{Failure, Outcome};
+use pinfold_client::older_boards::PRIVATE_PATHS;
 use pinfold_client::output::Encoding;
 use pinfold_client::own::OwnApi;
 use pinfold_config::{self as config, PeerFolder};
@@ -21,6 +23,9 @@ use std::time::{Duration, Instant};
 
 /// How long to wait for the first reachability test.
 const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(40);
+const NO_MARK_STORED: &str =
+    "the running peer is too old to store that mark, so `pinfold public --all` would share it: \
+                              upgrade and restart the peer, and run this again";
 const CHOICE: &str = "This board is private. On the public IPFS network it can share:
 
   marked  only the pins and folders that you mark public. Nobody outside learns
@@ -151,8 +156,12 @@ fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome 
         peer.send(if public { &Method::POST } else { &Method::DELETE }, &format!("/public/{cid}"))?;
     } else {
         let file = address(&tree_path(what)?);
+        let stores_no_mark = !public
+            && major_minor(&peer.typed::<VersionInfo>(&Method::GET, "/version")?.version)
+                < Some(PRIVATE_PATHS);
         let changed = peer.send_body(&Method::PATCH, &file, &json!({ "public": public }))?;
         notes = serde_json::from_value(changed["notes"].clone()).unwrap_or_default();
+        notes.extend(stores_no_mark.then(|| here(NO_MARK_STORED)));
         if public {
             let stat: FileStat = peer.typed(&Method::GET, &format!("{file}?format=stat&cid=true"))?;
             state += &format!(": /ipfs/{}", plain(&stat.info.cid));

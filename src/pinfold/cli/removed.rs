@@ -50,6 +50,12 @@ impl Ctl<'_> {
                 let answer =
                     self.client.call(&Method::POST, &self.removed_address(word)?)?.unwrap_or_default();
                 tell_left_behind(&answer);
+                if answer["shared"] == true {
+                    writeln!(
+                        std::io::stderr(),
+                        "warning: its place is public, linked or offered, so strangers may get it"
+                    )?;
+                }
                 self.print(
                     &answer,
                     &format!("restored {}\n", shown(answer["path"].as_str().unwrap_or_default())),

@@ -17,6 +17,7 @@ use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::older_boards;
 use pinfold_client::output::Encoding;
 use pinfold_client::Query;
+use pinfold_cluster::mirrors::{MirrorList, SourceStatus};
 use serde_json::{json, Value};
 use std::io::Write as _;
 use std::path::Path;
@@ -205,7 +206,32 @@ impl Ctl<'_> {
         let mut query = Query::default();
         query.switch("remove-folder", removes);
         query.option("give-to", heir);
-        self.client.call(&Method::DELETE, &query.on(&address)).map(drop)
+        let offered = self.offers().unwrap_or_default();
+        self.client.call(&Method::DELETE, &query.on(&address))?;
+        let Some(left) = offered.first().and_then(|_| self.offers()) else { return Ok(()) };
+        for ended in offered.iter().filter(|offer| left.iter().all(|other| other.name != offer.name)) {
+            let fix = here("`pinfold mirror offer` renews it");
+            writeln!(
+                std::io::stderr(),
+                "the offer of \"{}\" has ended, because its readers have changed; {fix}",
+                shown(&ended.path)
+            )?;
+        }
+        Ok(())
+    }
+
+    /// `None` if the board does not say, as one without mirrors does.
+    fn offers(&self) -> Option<Vec<SourceStatus>> {
+        Some(
+            self.client
+                .ask::<MirrorList>(&Method::GET, "/mirrors")
+                .ok()?
+                .0
+                .sources
+                .into_iter()
+                .filter(|source| source.offered)
+                .collect(),
+        )
     }
 
     pub(super) fn token_rm(&self, name: &str) -> Outcome {

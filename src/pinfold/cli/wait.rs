@@ -133,23 +133,17 @@ pub fn until_stored(
         }
         if there >= of {
             drop(progress);
-            return report_silent_holders(client, path, of);
+            let wanted = of.saturating_add(stat.out_of_reach.unwrap_or(0));
+            if there < wanted {
+                eprintln!(
+                    "not waiting for boards that do not answer: \"{}\" is on {there} of {wanted}",
+                    shown(&stat.path)
+                );
+            }
+            return Ok(());
         }
         pause(started, timeout, || format!("\"{}\" is on {there} of {of} boards", shown(&stat.path)))?;
     }
-}
-
-/// Says so if a file or folder has more holders than the `in_reach` that answer.
-fn report_silent_holders(client: &Client, path: &TreePath, in_reach: u16) -> Outcome {
-    let (stat, _): (FileStat, _) =
-        client.ask(&Method::GET, &format!("{}?format=stat&copies=true", address(path)))?;
-    if let Some((there, wanted)) = stat.stored.filter(|(there, wanted)| in_reach.max(*there) < *wanted) {
-        eprintln!(
-            "not waiting for boards that do not answer: \"{}\" is on {there} of {wanted}",
-            shown(&stat.path)
-        );
-    }
-    Ok(())
 }
 
 /// Sleeps until the next poll. On timeout, fails with the progress that `reached` describes.

@@ -37,7 +37,8 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
         let former = FormerCluster {
             cluster_id: own.cluster_id,
             raft_id: own.raft_id,
-            last: Some(state.applied()),
+            // What an older copy has added is in no other log, however long that is.
+            last: (super::rollback::is_noted(data) == Ok(false)).then(|| state.applied()),
             covered_by: None,
         };
         LeftoverList::in_folder(folder.path()).record(&state, former)

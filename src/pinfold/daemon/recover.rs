@@ -114,7 +114,8 @@ fn inspect_locked(held: &LockedFolder) -> Result<SurvivorReport> {
     let written = data.join("log/data.mdb").metadata().and_then(|meta| meta.modified()).ok();
     let (log, state) = store::open(data).map_err(explain)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    let survivor = recover::survey(&log, &state).context(held.folder.path().display())?;
+    let mut survivor = recover::survey(&log, &state).context(held.folder.path().display())?;
+    survivor.is_rolled_back = super::rollback::is_noted(data)?;
     if survivor.removed {
         return Err(Error::conflict(here(format!(
             "{}: this peer was removed from its cluster, so it is not a survivor: recover another peer, or start \

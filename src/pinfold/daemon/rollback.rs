@@ -1,5 +1,5 @@
-//! Keeps a sole voter stopped once it has found that its data is an older copy. Each start adds an entry to its
-//! log, so after a few it would no longer notice. All calls block.
+//! Keeps a sole voter stopped once it has found that its data is an older copy. The board that has shown this
+//! may be away at the next start. All calls block.
 
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::{durable, lookup};
@@ -18,9 +18,13 @@ pub(super) fn note(data: &Path, error: &Error) {
     }
 }
 
+pub(super) fn is_noted(data: &Path) -> Result<bool> {
+    lookup::exists(&data.join(FILE))
+}
+
 pub(super) fn check(data: &Path) -> Result<()> {
     let file = data.join(FILE);
-    if lookup::exists(&file)? {
+    if is_noted(data)? {
         return Err(Error::corrupt(std::fs::read_to_string(&file).context(file.display())?));
     }
     Ok(())

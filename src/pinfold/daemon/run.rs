@@ -293,6 +293,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         around.clone(),
     );
     known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
+    build::note_kind_of_node(&config, &folder, &state).await;
     let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
     ipfs.set_wanted_content(Arc::new(NotYetKnown));
     if state.applied().index == 0 && log_end.index == 0 {

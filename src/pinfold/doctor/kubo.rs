@@ -73,6 +73,7 @@ fn only_there(kubo: &Kubo, api: &OwnApi, check: Option<CopyCheck>) -> Result<Vec
             let findings = api
                 .post("/kubo/pins", &json!(PinSurvey { source: String::new(), check, pins: pins.clone() }))?;
             Ok((0..pins.len())
+                .filter(|n| is_by_hand(*n) || findings[n]["has_ended"] != true)
                 .filter(|n| !is_kept(&findings[n]) || is_by_hand(*n) && findings[n]["is_removed"] == true)
                 .map(|n| pins[n].0)
                 .collect())

@@ -5,7 +5,6 @@ use super::{Driver, DriverOutput};
 use crate::message::{self, Frame, FrameBody};
 use crate::snapshot::{FetchedSnapshot, IncomingSnapshot, SnapshotRequest, TransferOutcome};
 use crate::LOG;
-use crate::SOLE_VOTER_ROLLED_BACK;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
@@ -126,7 +125,11 @@ impl Driver {
                     // A follower cannot acknowledge entries that we do not have.
                     let append = kind == MessageType::MsgAppendResponse;
                     if append && !message.reject && message.index > last {
-                        return self.check_not_rolled_back(&message, last);
+                        return self.check_not_rolled_back(&message);
+                    }
+                    // Nor can it have committed another entry than ours.
+                    if append && message.reject && (1..=message.commit).contains(&message.index) {
+                        self.check_not_rolled_back(&message)?;
                     }
                 }
                 _ => (),
@@ -154,23 +157,6 @@ impl Driver {
                 Ok(())
             }
         }
-    }
-
-    /// A sole voter needs nobody's vote, so only a learner that is ahead of it shows that it has lost entries.
-    fn check_not_rolled_back(&self, acknowledgement: &Message, last: u64) -> Result<()> {
-        let has_other_voter = self
-            .members
-            .values()
-            .any(|member| member.role == RaftRole::Voter && member.raft_id != self.settings.raft_id);
-        let learner = self.members.get(&acknowledgement.from).filter(|_| self.leads() && !has_other_voter);
-        learner.map_or(Ok(()), |learner| {
-            Err(Error::corrupt(here(format!(
-                "{:?} has entry {} of the log, but this peer's ends at {last}: {SOLE_VOTER_ROLLED_BACK}; run \
-                 `pinfold state recover` on the board whose files you want, and on the other `pinfold state cleanup` \
-                 before it joins again",
-                learner.name, acknowledgement.index
-            ))))
-        })
     }
 
     pub(super) fn report_snapshot(&mut self, to: RaftId, verdict: Option<TransferOutcome>) {

@@ -3,12 +3,13 @@
 //! Their folder outlives the cluster. A note in it says which cluster wrote the lists from which number on, so that
 //! a later cluster rotates none of its predecessor's (DESIGN 5.11).
 
-use super::{add_list, make_room, BackupRotation};
+use super::{export, BackupRotation, FREE_SPACE_PART, KEEP_BACKUPS};
 use crate::store::StateStore;
 use crate::{recoveries, PinReader, StateMachine};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::Result;
-use pinfold_base::lookup::hint;
+use pinfold_base::lookup;
+use pinfold_base::space::VolumeSpace;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,8 +17,11 @@ use std::sync::Arc;
 pub(super) const BESIDE_BACKUPS: &str = "lists";
 const OWNER_NOTE: &str = ".cluster";
 
-/// Like [`backup`](super::backup), but skips the export if the state is unchanged since the newest list, which the
-/// file `marker` in the peer's data describes.
+/// Exports to the next numbered file in `dir`, and removes all but this cluster's newest [`KEEP_BACKUPS`]. Does nothing
+/// if the state is unchanged since the newest list, which the file `marker` in the peer's data describes.
+///
+/// # Errors
+/// When the state cannot be read or the folder cannot be written. The newest list, and the newest with pins, stay.
 pub fn backup_if_changed(state: Arc<dyn StateStore>, cluster: u64, dir: &Path, marker: &Path) -> Result<()> {
     let (mut dir, mut lists) = (dir.to_owned(), BackupRotation::of(dir)?);
     if lists.has_manifests {
@@ -34,28 +38,31 @@ pub fn backup_if_changed(state: Arc<dyn StateStore>, cluster: u64, dir: &Path, m
         return Ok(());
     }
     let (note, ancestors) = (dir.join(OWNER_NOTE), recoveries(&*state)?);
-    let known = read_owner(&note);
+    let saved_note = lookup::read_if_present(&note);
+    let known = saved_note.as_ref().ok().and_then(|bytes| parse_owner(bytes.as_ref()?));
     lists.first_own = match known {
         Some((owner, first)) if owner == cluster || ancestors.iter().any(|past| past.from == owner) => {
             first.min(lists.next_number())
         }
         // Releases before 0.31 wrote no note, but their marker lasts no longer than their cluster.
-        None if last_saved.is_some() && !hint::exists(&note) => 0,
+        None if last_saved.is_some() && saved_note == Ok(None) => 0,
         _ => lists.next_number(),
     };
-    make_room(&mut lists, &dir)?;
+    VolumeSpace::at(&dir).map_or(Ok(()), |space| lists.shrink_to(space.free / FREE_SPACE_PART))?;
     if known != Some((cluster, lists.first_own)) {
         write_private(&note, format!("{cluster:016x} {}\n", lists.first_own).as_bytes())?;
     }
-    let description = describe(add_list(lists, &PinReader::new(state))?).unwrap_or_default();
+    let pins = PinReader::new(state);
+    let description =
+        describe(lists.add(KEEP_BACKUPS, |out| export(&pins, out).map(drop))?).unwrap_or_default();
     // A missing marker only costs another export at the next stop.
     let _ = write_private(marker, description.as_bytes());
     Ok(())
 }
 
 /// The cluster that wrote the newest list, and the number of its first one.
-fn read_owner(note: &Path) -> Option<(u64, u64)> {
-    let text = std::fs::read_to_string(note).ok()?;
+fn parse_owner(note: &[u8]) -> Option<(u64, u64)> {
+    let text = std::str::from_utf8(note).ok()?;
     let (cluster, first) = text.trim_end().split_once(' ')?;
     Some((u64::from_str_radix(cluster, 16).ok()?, first.parse().ok()?))
 }

@@ -196,8 +196,27 @@ fn removing_a_reader_ends_the_offer_of_a_restricted_folder() {
     board.runs(
         "mkdir Open; mkdir Tax; access Tax --write=ann --read=eve; mirror offer Open; mirror offer Tax",
     );
-    board.runs("user rm eve");
+    let removed = board.ctl(&["user", "rm", "eve"]);
+    let said = String::from_utf8_lossy(&removed.stderr);
+    assert!(
+        removed.status.success() && said.contains("\"Tax\" has ended") && !said.contains("Open"),
+        "{said}"
+    );
     let sources = board.report(&["mirror", "ls"]).1["sources"].take();
     let offered = sources.as_array().unwrap().iter().filter(|source| source["offered"] == true);
     assert_eq!(Vec::from_iter(offered.map(|source| source["path"].clone())), ["Open"]);
+}
+
+#[test]
+fn restoring_into_a_folder_that_was_shared_meanwhile_gets_a_warning() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    board.runs("mkdir Trip");
+    for (path, warns) in [("Trip/photo", true), ("photo", false)] {
+        board.put(path, "blurred");
+        board.runs(&format!("rm {path}; share --follow Trip"));
+        let said = board.ctl(&["removed", "--restore", path]).stderr;
+        assert_eq!(String::from_utf8_lossy(&said).contains("strangers may get it"), warns);
+        assert_eq!(board.read(path), "blurred");
+    }
 }

@@ -252,7 +252,8 @@ fn a_merge_waits_for_the_copies_of_the_files_that_it_did_not_send() {
 
 #[test]
 fn a_merge_without_changes_reports_the_boards_that_are_off() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster =
+        Cluster::with(3, |n, config| config["informer"]["tags"]["tags"]["machine"] = format!("m{n}").into());
     let local = cluster.local("mm", &[("f", "one")]);
     let nightly = ["add", "-Q", "--wait", "--merge", "--rmin=3", "--rmax=3", "--replace=mm", &local];
     cluster.peers[0].does(&nightly);
@@ -267,4 +268,14 @@ fn a_merge_without_changes_reports_the_boards_that_are_off() {
     assert!(merges_with(true, "not waiting for boards that do not answer"));
     peer.runs("copies mm --min 3");
     becomes(true, || merges_with(false, "wait for 3 boards, but only 2"));
+}
+
+#[test]
+fn a_merge_without_changes_counts_peers_on_one_machine_once() {
+    let cluster = Cluster::with(2, |_, config| config["informer"]["tags"]["tags"]["machine"] = "one".into());
+    let (peer, local) = (&cluster.peers[0], cluster.local("mm", &[("f", "one")]));
+    let nightly = ["add", "--merge", "--replace=mm", &local];
+    peer.does(&nightly);
+    peer.runs("copies mm --min 2");
+    peer.refuses(&nightly, "only 1 on different machines");
 }

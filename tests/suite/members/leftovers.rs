@@ -259,16 +259,8 @@ fn a_recovery_does_not_let_a_removed_board_back_in() {
 fn a_sole_voter_that_is_put_back_from_an_older_copy_stops() {
     let mut cluster = Cluster::with(2, board_config);
     let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
-    home.does(&["peers", "vote", "p1", "off"]);
-    home.wait_voters(1);
-    home.stop();
-    let (data, image) = (home.folder.join("raft"), home.folder.join("image"));
-    assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
-    home.start(&["daemon"]);
     let names = ["a", "b", "c", "d"];
-    names.iter().for_each(|name| drop(store(home, name, 2)));
-    home.stop();
-    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&image, &data)).unwrap();
+    put_back_after(home, &names);
     let stops = |home: &mut Peer| {
         home.spawn(&["daemon"]);
         assert!(!home.wait_end().0.success() && home.log().contains("older copy"), "{}", home.log());
@@ -279,4 +271,40 @@ fn a_sole_voter_that_is_put_back_from_an_older_copy_stops() {
     home.runs("state cleanup -f");
     home.start(&["daemon", "--bootstrap", &far.address()]);
     becomes(names, || home.names(""));
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn an_older_copy_that_has_overtaken_its_learner_stops_and_neither_loses_files() {
+    for keeps_home in [false, true] {
+        let mut cluster = Cluster::with(2, board_config);
+        let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+        put_back_after(home, &["before"]);
+        far.stop();
+        home.start(&["daemon"]);
+        store(home, "after", 1);
+        (0..20).for_each(|number| home.runs(&format!("mkdir {number}")));
+        far.spawn(&["daemon"]);
+        assert!(!home.wait_end().0.success() && home.log().contains("older copy"), "{}", home.log());
+        far.stop();
+        let (kept, other, leftover) = if keeps_home { (home, far, "before") } else { (far, home, "after") };
+        kept.runs("state recover --yes");
+        kept.start(&["daemon"]);
+        other.runs("state cleanup -f");
+        other.start(&["daemon", "--bootstrap", &kept.address()]);
+        becomes([leftover], || leftovers(kept));
+    }
+}
+
+/// Makes a board the only voter, stores files on both boards, stops it, and puts back its data from before that.
+fn put_back_after(home: &mut Peer, names: &[&str]) {
+    home.does(&["peers", "vote", "p1", "off"]);
+    home.wait_voters(1);
+    home.stop();
+    let (data, image) = (home.folder.join("raft"), home.folder.join("image"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
+    home.start(&["daemon"]);
+    names.iter().for_each(|name| drop(store(home, name, 2)));
+    home.stop();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&image, &data)).unwrap();
 }

@@ -432,3 +432,17 @@ fn the_progress_of_tiny_files_stays_below_its_total() {
         "{mirror}"
     );
 }
+
+#[test]
+fn an_older_disk_does_not_end_the_report_of_a_damaged_version() {
+    let sites = Sites::new(&[("log", "one")]);
+    let ((harbour, boat), older) = (sites.boards(), sites.copy_stick("older"));
+    boat.sync(&sites.stick);
+    harbour.put("Charts/log", "two");
+    harbour.sync(&sites.stick);
+    let part = &sites.parts()[0];
+    std::fs::write(part, &std::fs::read(part).unwrap()[..150]).unwrap();
+    boat.sync(&sites.stick);
+    assert!(boat.sync(&older) == "current" && boat.mirror()["problem"].is_string());
+    assert!(sites.trip() == "updated" && boat.mirror()["problem"].is_null());
+}

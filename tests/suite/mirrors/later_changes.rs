@@ -187,3 +187,29 @@ fn a_folder_that_becomes_a_mirror_loses_its_mark_and_its_links() {
     let shares_all = Cluster::with(1, |_, config| crate::support::public::with_gateway(config));
     shares_all.peers[0].runs(&format!("public --all; mirror add Charts --limit=1MB --name {OTHER_NAME}"));
 }
+
+#[test]
+fn a_new_file_under_an_old_name_gets_neither_its_link_nor_its_mark() {
+    let sites = Sites::new(&[("notice", "one")]);
+    let (harbour, boat) = sites.boards();
+    sites.trip();
+    let link = boat.json("POST", "/links?file=Charts/notice&follow=true");
+    boat.runs("public Charts/notice");
+    let shared_after_a_trip = || {
+        sites.trip();
+        let is_marked = boat.json("GET", "/files/Charts/notice?format=stat")["public"] == true;
+        (boat.request("GET", link["path"].as_str().unwrap()).unwrap().0, is_marked)
+    };
+    let swap_in = |text: &str| {
+        harbour.put("other", text);
+        harbour.runs("rm Charts/notice; removed --empty; mv other Charts/notice");
+    };
+    // The same bytes at the same path count as the same file, as they must after a restore.
+    swap_in("one");
+    assert_eq!(shared_after_a_trip(), (200, true));
+    harbour.put("Charts/notice", "two");
+    assert_eq!(shared_after_a_trip(), (200, true));
+    swap_in("wages");
+    harbour.put("Charts/notice", "more wages");
+    assert_eq!(shared_after_a_trip(), (404, false));
+}

@@ -36,6 +36,33 @@ fn change(board: &Peer, folder: &str, dice: &mut Dice) {
     };
 }
 
+/// Writes over the notice, or puts another file in its place. Its first line tells which file it is.
+fn change_notice(board: &Peer, folder: &str, dice: &mut Dice) {
+    let (path, new) = (format!("{folder}/notice"), dice.below(1 << 30));
+    let old = board.dav(&format!("GET {path}"), &[], "");
+    if old.status == 200 && dice.below(2) == 0 {
+        board.put(&path, format!("{}\n{new}", old.text()));
+    } else {
+        board.put("draft", new.to_string());
+        board.dav(&format!("DELETE {path}"), &[], "");
+        board.does(&["mv", "draft", &path]);
+    }
+}
+
+/// Shares a mirror's notice, and checks that of all its links, exactly the one to the present file works.
+fn check_links(board: &Peer, folder: &str, links: &mut BTreeMap<String, String>) {
+    let notice = board.dav(&format!("GET {folder}/notice"), &[], "");
+    if notice.status == 404 {
+        return;
+    }
+    let present = notice.text().lines().next().unwrap().to_owned();
+    let share = || board.json("POST", &format!("/links?file={folder}/notice&follow=true"));
+    links.entry(present.clone()).or_insert_with(|| share()["path"].as_str().unwrap().to_owned());
+    for (file, link) in links {
+        assert_eq!(board.request("GET", link).unwrap().0 == 200, *file == present, "{folder}: {file}");
+    }
+}
+
 #[test]
 #[ignore = "slow: CPU time"]
 fn every_mirror_is_a_version_of_its_source_and_catches_up() {
@@ -66,7 +93,7 @@ fn every_mirror_is_a_version_of_its_source_and_catches_up() {
             ]);
         }
     }
-    let (mut versions, mut shown) = (BTreeMap::new(), BTreeMap::new());
+    let (mut versions, mut shown, mut links) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     let mut visit = |board: &Peer, site: usize, stick: usize, size: &str| {
         let assign = format!("--assign={}", FOLDERS[site]);
         let outcome =
@@ -89,6 +116,7 @@ fn every_mirror_is_a_version_of_its_source_and_catches_up() {
                 Some(_) => assert_eq!(board.tree_of(&path), versions[&(path.clone(), number)], "{mirror}"),
                 None => assert!(board.names(&path).is_empty()),
             }
+            check_links(board, &path, links.entry((site, path.clone())).or_default());
         }
         for file in files_below(sticks[1].as_ref()) {
             assert_eq!(memchr::memmem::find(&std::fs::read(&file).unwrap(), b"School"), None, "{file:?}");
@@ -122,7 +150,10 @@ fn every_mirror_is_a_version_of_its_source_and_catches_up() {
                 board.does(&["removed", "--empty"]);
                 board.does(&["ipfs", "gc"]);
             }
-            5..=10 => (0..3).for_each(|_| change(board, FOLDERS[site], &mut dice)),
+            5..=10 => {
+                (0..3).for_each(|_| change(board, FOLDERS[site], &mut dice));
+                change_notice(board, FOLDERS[site], &mut dice);
+            }
             _ => drop(visit(board, site, stick, dice.pick::<&str>(&["--max-size=700kB", "--max-size=1GB"]))),
         }
     }

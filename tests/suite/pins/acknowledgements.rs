@@ -3,8 +3,9 @@
 use crate::support;
 
 use serde_json::json;
-use support::cluster::{Cluster, Peer, SECRET};
+use support::cluster::{cid_of, Cluster, Peer, SECRET};
 use support::files::becomes;
+use support::http::{multipart, send};
 
 /// `count` boards on separate machines. The last `full` of them have only 10 MB of storage.
 fn boards(count: usize, full: usize) -> Cluster {
@@ -109,4 +110,30 @@ fn exchange_uploads_with(release: &str) {
         let answer = peer.dav(&format!("PUT film{seed}"), &[], content(seed, 12_000_000));
         assert_eq!((answer.status, answer.header("X-Pinfold-Copies")), (201, None));
     }
+}
+
+#[test]
+fn pinned_blocks_and_imported_archives_are_on_a_second_board_when_they_are_acknowledged() {
+    let source = Cluster::of(1);
+    let bytes = content(1, 600_000);
+    let file = source.peers[0].put("film", &bytes);
+    let call = |peer: &Peer, call: &str, body: &[u8]| {
+        let part = vec![("Content-Disposition".into(), "form-data; name=\"file\"; filename=\"f\"".into())];
+        let (kind, form) = multipart(&[(part, body.to_vec())]);
+        let headers = [("Content-Type".into(), kind)];
+        send(peer.proxy(), "POST", &format!("/api/v0/{call}"), &headers, Some(&form)).unwrap().body
+    };
+    let archive = call(&source.peers[0], &format!("dag/export?arg={file}"), b"");
+    // The nodes cannot fetch from each other, so the second has only what it was sent.
+    let mut cluster = Cluster::with(2, |n, config| {
+        let key = source.path(&format!("swarm{n}.key"));
+        source.peers[0].does(&["swarm-key", key.to_str().unwrap()]);
+        config["ipfs_connector"]["embedded"]["swarm_key_file"] = json!(key);
+    });
+    let [first, second] = &mut cluster.peers[..] else { panic!("two peers") };
+    call(first, "block/put?pin=true", &1_u64.to_be_bytes());
+    call(first, "dag/import", &archive);
+    first.kill();
+    assert!(second.stores(&cid_of(1)));
+    assert!(call(second, &format!("cat?arg={file}&offline=true"), b"") == bytes);
 }

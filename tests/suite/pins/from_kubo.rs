@@ -148,6 +148,12 @@ fn a_board_that_leaves_its_kubo_keeps_its_files_as_files() {
     assert_eq!(board.read("diary"), "dear diary");
     let pins = board.does(&["ls", "--pins"]);
     assert!(pins.contains(&own) && pins.lines().count() == 1, "{pins}");
+
+    board.runs("rm diary; removed --empty");
+    crate::support::files::becomes(false, || board.pinned_cids().contains(&diary));
+    assert!(import(board, &kubo, &[]).1.contains("--former-node=yes"));
+    assert!(import_all(board, &kubo, &["--former-node=yes"]).contains("Not pinned again: 1 pin"));
+    assert!(!board.pinned_cids().contains(&diary));
 }
 
 #[test]

@@ -319,3 +319,18 @@ fn a_restore_names_a_replaced_pin_that_would_open_a_private_copy() {
     board.does(&["pin", "rm", "--ns", &old]);
     board.refuses(&["restore", &backup], "only restricted folders have its content");
 }
+
+#[test]
+fn a_restored_replaced_pin_does_not_rely_on_a_claim_that_ends_sooner() {
+    let cluster = impatient(1);
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    provide(board, 1);
+    pin(board, &cid_of(1), &[]);
+    update(board, &cid_of(1), 2);
+    board.does(&["backup", &backup]);
+    update(board, &cid_of(1), 3);
+    board.does(&["restore", &backup]);
+    arrive(board, 3);
+    board.wait_rounds("replaced-pins", 1);
+    assert!(super::replacing::survives_a_collection(board, &cid_of(1)));
+}

@@ -121,7 +121,8 @@ fn a_link_that_ends_with_its_token_keeps_nothing_public_and_stays_ended() {
     becomes(404, || status(board, &file));
     board.does(&["restore", "--accounts", &backup]);
     assert_eq!(board.request("GET", link["path"].as_str().unwrap()).unwrap().0, 404);
-    assert!(board.does(&["audit"]).contains("restored the users and tokens"));
+    board.does(&["restore", "--accounts", &backup]);
+    assert_eq!(board.does(&["audit"]).matches("restored the users and tokens").count(), 1);
 }
 
 #[test]

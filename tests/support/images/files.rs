@@ -79,7 +79,8 @@ pub fn child() {
         child.mark(&format!("i{imports}"));
         let (_, state) = store::open(&data(&child.root)).expect("stores");
         let backups = folder.path().join("backups");
-        transfer::backup(&PinReader::new(Arc::new(state)), &backups).expect("backup");
+        transfer::backup_if_changed(Arc::new(state), 1, &backups, &data(&child.root).join("last-export"))
+            .expect("backup");
         child.mark(&format!("k{imports}"));
     }
 }

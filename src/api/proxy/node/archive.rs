@@ -14,6 +14,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::types::PinMode;
 use pinfold_files::{BlockGuard, PinView};
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{car, Block, Ipfs, Lease};
@@ -176,7 +177,7 @@ async fn store(ipfs: Arc<dyn Ipfs>, batch: Vec<Block>) -> Result<()> {
 async fn pin(blocks: Arc<dyn BlockGetter>, pins: PinView, root: Cid) -> Result<()> {
     let mut walk = BlockWalk::new(blocks, root);
     while walk.next().await.map_err(|(_, error)| error)?.is_some() {}
-    pins.pin_local_content(root).await.map(drop)
+    pins.pin_local_content(root, PinMode::Recursive).await.map(drop)
 }
 
 pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {

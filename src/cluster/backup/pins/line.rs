@@ -9,7 +9,7 @@ use pinfold_base::input::pins::ListEntry;
 use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_state::tree::{RestoreLookup as _, Viewer};
+use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
 use pinfold_state::{transfer, Pin, PinMode};
 use serde::Deserialize;
 use serde_json::Value;
@@ -41,21 +41,20 @@ fn not_a_pin() -> Error {
     Error::invalid("the line is not a pin")
 }
 
-fn stored_part(text: &[u8]) -> Option<StoredPart> {
-    #[derive(Deserialize)]
-    struct Continued {
-        stored: Option<StoredPart>,
-    }
-    serde_json::from_slice::<Continued>(text).ok()?.stored
+/// The fields of a line that are no part of its pin.
+#[derive(Default, Deserialize)]
+struct LineExtras {
+    stored: Option<StoredPart>,
+    /// Set on the plain pin that an export has made of a replaced one.
+    replaced_by: Option<StoredCid>,
 }
 
-/// Whether the line is the plain pin that an export has made of a replaced one.
-fn was_replaced(text: &[u8]) -> bool {
-    #[derive(Deserialize)]
-    struct Replaced {
-        replaced_by: Option<String>,
-    }
-    serde_json::from_slice(text).is_ok_and(|Replaced { replaced_by }| replaced_by.is_some())
+/// Whether a replaced claim of `existing` lasts at least as long as the saved one.
+fn still_waits(existing: &Pin, saved: &Pin, successor: StoredCid) -> bool {
+    let is_late_enough = |end| !saved.expire_at.is_zero() && end >= saved.expire_at.secs;
+    existing
+        .replacements()
+        .any(|claim| claim.successor == successor.0 && claim.expires.is_none_or(is_late_enough))
 }
 
 impl PendingLine {
@@ -127,10 +126,11 @@ impl PinRestore {
         pinfold_peer::pins::check_expiry(&pin)?;
         let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
         let is_restored = existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))?;
+        let LineExtras { stored, replaced_by } = serde_json::from_slice(text).unwrap_or_default();
         // A plain pin would add nothing to the claim that it stands for, and open what was restricted since.
-        let is_superseded = match existing.as_ref().filter(|_| !is_restored && was_replaced(text)) {
-            Some(old) if old.replacements().next().is_some() => true,
-            Some(old) if !tree.shows(old, &Viewer::Other)? => {
+        let is_superseded = match existing.as_ref().filter(|_| !is_restored).zip(replaced_by) {
+            Some((old, successor)) if still_waits(old, &pin, successor) => true,
+            Some((old, _)) if !tree.shows(old, &Viewer::Other)? => {
                 return Err(Error::conflict(
                     "it is a replaced pin, and only restricted folders have its content now: pin it again to keep it",
                 ))
@@ -150,7 +150,6 @@ impl PinRestore {
         }
         let is_interim =
             is_restored || existing.as_ref().is_some_and(|old| old.metadata.contains_key(PROVISIONAL_KEY));
-        let stored = stored_part(text);
         Ok(PendingLine {
             index,
             text: Bytes::copy_from_slice(text),

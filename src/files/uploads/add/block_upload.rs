@@ -2,7 +2,7 @@
 //! have them.
 
 use super::fanout::{AckPolicy, BlockFanout, Board, FarHolder, Holder, SpareHolder};
-use super::holder::{store_locally, store_remotely, PendingCommit};
+use super::holder::{confirm_stored, store_locally, store_remotely, PendingCommit};
 use super::AddOptions;
 use crate::FileService;
 use cid::Cid;
@@ -47,6 +47,14 @@ impl BlockUpload {
             service.fanout(&holders, &allocations, needs)?
         };
         Ok(BlockUpload { service: service.clone(), options, holders, allocations, fanout: Box::new(fanout) })
+    }
+
+    /// Starts an upload of blocks that this peer has stored, and that the caller protects there.
+    pub(super) async fn from_here(service: &Arc<FileService>, options: PinOptions) -> Result<BlockUpload> {
+        let (holders, allocations) = service.holders(&options, false).await?;
+        let needs = AckPolicy { is_stored_here: true, ..service.needs(&options) };
+        let fanout = Box::new(service.fanout(&holders, &allocations, needs)?);
+        Ok(BlockUpload { service: service.clone(), options: Box::new(options), holders, allocations, fanout })
     }
 
     /// Starts an upload that goes only to the holders of an existing pin.
@@ -163,7 +171,14 @@ impl FileService {
         let ((mut near, far), (near_spares, far_spares)) = (by_zone(holders), by_zone(&spares));
         // A full board fails only in the middle of an upload, when it is too late to turn to another zone.
         near.retain(|board| far.is_empty() || !self.metrics.is_full(&board.peer));
-        let near = near.into_iter().map(|board| self.holder(board, false)).collect();
+        let start = |board: Board| {
+            if needs.is_stored_here && board.peer == self.local.me {
+                Holder::start(board, confirm_stored)
+            } else {
+                self.holder(board, false)
+            }
+        };
+        let near = near.into_iter().map(start).collect();
         let fanout = BlockFanout::new(needs, near, near_spares.into_iter().map(spare).collect());
         let metrics = self.metrics.clone();
         let fanout = fanout.with_fetch_check(Box::new(move |peer, bytes| metrics.can_take(peer, bytes)));
@@ -182,6 +197,6 @@ impl FileService {
     fn needs(&self, options: &PinOptions) -> AckPolicy {
         let (fewest, _) = self.pins.factors_or_defaults(options);
         let wanted = usize::try_from(fewest).unwrap_or_else(|_| self.local.holder_ids().len());
-        AckPolicy { wanted, min: options.min_boards.into(), all: false }
+        AckPolicy { wanted, min: options.min_boards.into(), ..AckPolicy::default() }
     }
 }

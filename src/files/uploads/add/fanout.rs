@@ -80,6 +80,8 @@ pub(super) struct AckPolicy {
     pub(super) min: usize,
     /// Wait for every holder, because one that falls behind would never fetch unpinned content.
     pub(super) all: bool,
+    /// This peer has the blocks on disk already.
+    pub(super) is_stored_here: bool,
 }
 
 /// An upload that is durable on enough holders.
@@ -446,7 +448,7 @@ mod tests {
 
     #[test]
     fn a_slow_board_is_waited_for_when_the_folder_demands_it() {
-        let needs = AckPolicy { wanted: 2, min: 2, all: false };
+        let needs = AckPolicy { wanted: 2, min: 2, ..AckPolicy::default() };
         let holders = vec![holder(1, Duration::ZERO), holder(2, REPLY_TIMEOUT + Duration::from_millis(500))];
         let mut fanout = BlockFanout::new(needs, holders, Vec::new());
         runtime::block_on(fanout.gather(needs)).expect("both have accepted");

@@ -151,6 +151,13 @@ impl GcGuard {
     }
 }
 
+/// The holder for blocks that this peer has stored already.
+pub(super) async fn confirm_stored(batches: Batches, accept: AcceptSignal) -> Result<HolderGuard> {
+    let _ = accept.try_send(());
+    while batches.recv().await.is_ok() {}
+    Ok(HolderGuard::Here(None))
+}
+
 /// Releases the guard once this peer's state is recent enough to show whether the blocks were pinned.
 fn release_when_decided(service: &FileService, hold: GcGuard, mut pinned_at: Option<u64>) {
     if pinned_at.is_some_and(|index| service.local.state.applied().index >= index) {

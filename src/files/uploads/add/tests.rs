@@ -78,7 +78,7 @@ async fn put(fanout: &mut BlockFanout, blocks: u32) -> Result<()> {
 fn every_holder_gets_every_block_of_what_is_not_pinned() {
     let nodes = [ScriptedNode::default(), ScriptedNode::default(), ScriptedNode::default()];
     block_on(async {
-        let needs = AckPolicy { wanted: 3, min: 0, all: true };
+        let needs = AckPolicy { wanted: 3, all: true, ..AckPolicy::default() };
         let mut fanout = BlockFanout::new(needs, nodes.iter().map(stores).collect(), Vec::new());
         put(&mut fanout, 21).await.expect("put");
         fanout.finish().await.expect("finish");
@@ -185,8 +185,11 @@ fn a_minimum_is_met_or_the_upload_fails() {
     let node = ScriptedNode::default();
     let upload = |holders| {
         block_on(async {
-            let mut fanout =
-                BlockFanout::new(AckPolicy { wanted: 3, min: 3, all: false }, holders, Vec::new());
+            let mut fanout = BlockFanout::new(
+                AckPolicy { wanted: 3, min: 3, ..AckPolicy::default() },
+                holders,
+                Vec::new(),
+            );
             put(&mut fanout, 1).await?;
             fanout.finish().await.map(|stored| stored.kept.len())
         })

@@ -67,7 +67,7 @@ pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&INHERITED, |service, _, keys| {
         let file = FingerprintFile(service.local.settings.drained_file.with_file_name(FILE));
         Box::pin(runtime::unblock(move || {
-            Ok(file.search_sorted(keys.iter().take(PAGE).map(|key| Fingerprint::of(key))))
+            file.search_sorted(keys.iter().take(PAGE).map(|key| Fingerprint::of(key)))
         }))
     });
 }

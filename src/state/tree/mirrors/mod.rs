@@ -31,6 +31,8 @@ pub const MAX_ROWS: usize = 64;
 const MAX_ROW_BYTES: usize = 128 << 10;
 /// The name of the pins that keep indexes and incoming blocks.
 pub const WORKING_DATA: &str = "working data of mirrors";
+/// The property of a mirror's file that tells which of the source's files it is. WebDAV cannot name it.
+pub const SOURCE_IDENTITY: &str = "source";
 
 pub fn too_many() -> Error {
     Error::too_large(format!(

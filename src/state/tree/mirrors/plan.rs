@@ -7,7 +7,7 @@ use super::{Mirror, MirrorLookup as _, MirrorStage};
 use crate::transaction::ApplyResult;
 use crate::tree::apply::{changed, refuse, TreeEditor};
 use crate::tree::{rows, EntryId, EntryKind, Lookup as _, Node, STAGED};
-use crate::Command;
+use crate::{version, Command};
 
 /// A thousand changes, and the times of as many folders.
 const STEPS_PER_COMMIT: usize = 2 * Command::MAX_BATCH;
@@ -18,7 +18,7 @@ pub enum PlanAction {
     /// Moves the entry there, and what had its name to Removed.
     Put = 0,
     Remove = 1,
-    /// Takes over the entry's time, mode and form.
+    /// Takes over the entry's time, mode, form and properties.
     SetAttributes = 2,
 }
 
@@ -72,6 +72,9 @@ impl TreeEditor<'_> {
                 let entry = &mut *path.node.entry;
                 (entry.modified, entry.mode) = (new.modified, new.mode);
                 entry.name.clone_from(&new.name);
+                if self.txn.speaks(version::SOURCE_IDENTITIES)? {
+                    entry.properties.extend(new.properties.clone());
+                }
                 if let (EntryKind::Folder(old), Some(new)) = (&mut entry.body, new.as_folder()) {
                     (old.form, entry.content) = (new.form, None);
                 }

@@ -1,0 +1,46 @@
+//! What this peer had pinned in its Kubo when it switched to the embedded node. Nothing ends those pins there, and an
+//! import must not take them for the owner's. The files are with the Raft data. All calls block.
+
+use pinfold_base::error::{Context as _, Result};
+use pinfold_base::{durable, lookup};
+use pinfold_state::store::{StateStore, Table};
+use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
+use pinfold_tracker::TableReader;
+use std::path::Path;
+use std::sync::Arc;
+
+const USES_KUBO: &str = "uses-kubo";
+pub(super) const PINS_FILE: &str = "pins-in-kubo";
+
+/// Call this at a start with Kubo.
+pub fn note_use(data: &Path) -> Result<()> {
+    let marker = data.join(USES_KUBO);
+    if lookup::exists(&marker)? {
+        Ok(())
+    } else {
+        durable::write_private(&marker, b"")
+    }
+}
+
+/// Call this at a start with the embedded node, before the tracker runs. Releases before 0.32 did not note their
+/// use of Kubo, so having pins but no block store counts as a switch too.
+pub fn record_if_switched(state: &Arc<dyn StateStore>, data: &Path, has_store: bool) -> Result<()> {
+    let (marker, file) = (data.join(USES_KUBO), FingerprintFile(data.join(PINS_FILE)));
+    let is_marked = lookup::exists(&marker)?;
+    if !is_marked && has_store {
+        return Ok(());
+    }
+    let (mut keys, mut records) = (file.read()?, TableReader::new(state.clone(), Table::Local));
+    while let Some((key, _)) = records.next_row()? {
+        keys.push(Fingerprint::of(&key));
+    }
+    if !keys.is_empty() {
+        keys.sort_unstable();
+        keys.dedup();
+        file.replace(&keys)?;
+    }
+    if is_marked {
+        std::fs::remove_file(&marker).context(marker.display())?;
+    }
+    Ok(())
+}

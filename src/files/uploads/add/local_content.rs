@@ -1,0 +1,40 @@
+//! Pins what a client has put into the IPFS node of this peer, once as many boards have it as after any upload.
+
+use super::BlockUpload;
+use crate::FileService;
+use cid::Cid;
+use pinfold_base::error::{Kind, Result};
+use pinfold_base::types::PinMode;
+use pinfold_ipfs::copy_dag;
+use pinfold_peer::pins::options::PinOptions;
+use pinfold_state::Pin;
+use std::sync::Arc;
+
+impl FileService {
+    /// This peer keeps a copy if it may hold any. A pin that is there already keeps its options.
+    pub(crate) async fn pin_local_content(self: &Arc<Self>, cid: Cid, uploaded: PinMode) -> Result<Pin> {
+        self.local.check_writable()?;
+        let mut options = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
+        if self.local.holder_ids().len() < 2 {
+            return self.pins.pin(cid, self.pins.options_of(&cid, options)?).await;
+        }
+        if let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.allocations.is_empty()) {
+            options.user_allocations = pin.allocations;
+        }
+        let planned = PinOptions {
+            user_allocations: options.user_allocations.clone(),
+            ..self.pins.options_of(&cid, options.clone())?
+        };
+        let mut upload = BlockUpload::from_here(self, planned).await?;
+        match copy_dag(&*self.local.ipfs.block_reader(false)?, cid, uploaded, upload.sink()).await {
+            // Kubo takes codecs, hashes and sizes that we cannot read. The other holders fetch those.
+            Err(error) if matches!(error.kind(), Kind::Invalid | Kind::TooLarge) => {}
+            copied => copied?,
+        }
+        let (placed, pending) = upload.finish(cid).await?;
+        options.user_allocations = placed.allocations;
+        let pin = self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
+        pending.done();
+        Ok(pin)
+    }
+}
