@@ -211,6 +211,7 @@ fn run(held: &LockedFolder, report: &SurvivorReport, must_wait: bool) -> Result<
         .and_then(|recovered| {
             founding::renew_record(staged.path(), store::LogStore::incarnation(&fresh).raft_id)?;
             FormerMembers::new(data, &recovered.given_up, must_wait)?.save(staged.path())?;
+            super::rollback::forget(staged.path())?;
             record_inherited_pins(&state, data, staged.path())?;
             Ok(recovered)
         })

@@ -6,7 +6,7 @@ use pinfold_base::{durable, lookup};
 use pinfold_raft::SOLE_VOTER_ROLLED_BACK;
 use std::path::Path;
 
-/// In the data folder, which a recovery or a cleanup replaces. It holds the error.
+/// In the data folder. It holds the error.
 const FILE: &str = "rolled-back";
 
 /// Records the error with which the peer stops, if it is that one.
@@ -20,6 +20,13 @@ pub(super) fn note(data: &Path, error: &Error) {
 
 pub(super) fn is_noted(data: &Path) -> Result<bool> {
     lookup::exists(&data.join(FILE))
+}
+
+/// Lets recovered data start, which has a copy of the note.
+pub(super) fn forget(data: &Path) -> Result<()> {
+    let file = data.join(FILE);
+    lookup::if_present(std::fs::remove_file(&file)).context(file.display())?;
+    durable::sync_folder(data)
 }
 
 pub(super) fn check(data: &Path) -> Result<()> {

@@ -6,7 +6,7 @@ use crate::SOLE_VOTER_ROLLED_BACK;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_state::RaftRole;
-use raft::eraftpb::Message;
+use raft::eraftpb::{EntryType, Message};
 
 /// Lock tokens have 32 bits for the term, which is enough for half a million starts.
 const MAX_SKIPPED_TERMS: u64 = 1 << 14;
@@ -15,13 +15,28 @@ impl Driver {
     /// Takes the lead without waiting for the election timeout. Raft takes entries of one index and term for equal,
     /// so a random term keeps two starts from the same data apart.
     pub(super) fn lead_alone(&mut self) -> Result<()> {
-        if self.members.len() > 1 {
+        if self.members.len() > 1 && !self.has_unapplied_member_change()? {
             let term = self.node.raft.term + self.settings.mix(3) % MAX_SKIPPED_TERMS;
             self.node.raft.become_follower(term, raft::INVALID_ID);
         }
         self.node
             .campaign()
             .map_err(|error| Error::internal(format!("Raft refuses to start an election: {error}")))
+    }
+
+    /// After a crash, the state may not know of other voters yet. A higher term would unseat their leader.
+    fn has_unapplied_member_change(&self) -> Result<bool> {
+        let log = self.node.raft.store().log();
+        for index in self.applied.index + 1..=log.last_index() {
+            if log
+                .entries(index, index + 1, 0)?
+                .iter()
+                .any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Call this with the response of a peer that has committed an entry which this peer lacks.

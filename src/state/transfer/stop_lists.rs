@@ -50,7 +50,11 @@ pub fn backup_if_changed(state: Arc<dyn StateStore>, cluster: u64, dir: &Path, m
     };
     VolumeSpace::at(&dir).map_or(Ok(()), |space| lists.shrink_to(space.free / FREE_SPACE_PART))?;
     if known != Some((cluster, lists.first_own)) {
-        write_private(&note, format!("{cluster:016x} {}\n", lists.first_own).as_bytes())?;
+        let written = write_private(&note, format!("{cluster:016x} {}\n", lists.first_own).as_bytes());
+        // A note that is out of reach must not cost the list.
+        if saved_note.is_ok() {
+            written?;
+        }
     }
     let pins = PinReader::new(state);
     let description =

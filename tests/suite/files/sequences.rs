@@ -8,6 +8,7 @@ mod backups;
 mod disasters;
 mod driver;
 mod household;
+mod private_marks;
 mod promises;
 mod revocations;
 mod steps;

@@ -287,12 +287,14 @@ fn an_older_copy_that_has_overtaken_its_learner_stops_and_neither_loses_files() 
         far.spawn(&["daemon"]);
         assert!(!home.wait_end().0.success() && home.log().contains("older copy"), "{}", home.log());
         far.stop();
-        let (kept, other, leftover) = if keeps_home { (home, far, "before") } else { (far, home, "after") };
+        // The home board's store was not put back, so it has the earlier file too, but not its name.
+        let (kept, other, names) =
+            if keeps_home { (home, far, &["", "before"][..]) } else { (far, home, &["after"][..]) };
         kept.runs("state recover --yes");
         kept.start(&["daemon"]);
         other.runs("state cleanup -f");
         other.start(&["daemon", "--bootstrap", &kept.address()]);
-        becomes([leftover], || leftovers(kept));
+        becomes(names, || leftovers(kept));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Random versions of one site, of which some arrive late and some never, between kills and collections.
+//! Random versions of one site, of which some arrive late and some never, between kills, collections and restores.
 //! The last complete version is always there, and versions do not pile up. A chain that returns to a dead CID
 //! may keep earlier versions until its newest arrives.
 //!
@@ -19,7 +19,8 @@ fn try_sequence(mut dice: Dice, boards: usize, by_request: bool) {
     cluster.peers[0].wait_status(&cid_of(0), "pinned", boards);
     let mut has_loop = false;
     for step in 1..=STEPS {
-        let (board, action) = (&mut cluster.peers[dice.below(boards)], dice.below(9));
+        let backup = cluster.local("backup", &[]);
+        let (board, action) = (&mut cluster.peers[dice.below(boards)], dice.below(10));
         eprintln!("step {step}: action {action}, with {complete} complete and {newest} the newest");
         board.lines("/allocations?consistency=strong");
         match action {
@@ -44,6 +45,13 @@ fn try_sequence(mut dice: Dice, boards: usize, by_request: bool) {
                 board.kill();
                 board.start(&["daemon"]);
                 cluster.wait_formed();
+            }
+            8 => {
+                board.does(&["backup", "--content", &backup]);
+                let fresh = impatient(1);
+                fresh.peers[0].does(&["restore", &backup]);
+                fresh.peers[0].wait_rounds("replaced-pins", 1);
+                assert!(survives_a_collection(&fresh.peers[0], &cid_of(complete)));
             }
             _ if has_loop && complete != newest => {}
             _ => {

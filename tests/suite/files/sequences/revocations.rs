@@ -22,6 +22,9 @@ enum Step {
     RestoreFile(usize),
     Rewind(usize),
     Restrict,
+    BackUp,
+    RestoreBackup,
+    RestoreFromBackup(usize),
 }
 
 fn draw(dice: &mut Dice) -> Vec<Step> {
@@ -29,8 +32,15 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
     let mut steps = Vec::new();
     for number in 0..STEPS {
         let pick = dice.below(1_000);
-        let changes = [ReplaceFolder, Write(pick), RemoveFile(pick), RemoveSubfolder];
-        let undoings = [Forget(pick), Restore(pick), RestoreFile(pick), Rewind(pick)];
+        let changes = [ReplaceFolder, Write(pick), RemoveFile(pick), RemoveSubfolder, BackUp];
+        let undoings = [
+            Forget(pick),
+            Restore(pick),
+            RestoreFile(pick),
+            Rewind(pick),
+            RestoreBackup,
+            RestoreFromBackup(pick),
+        ];
         steps.push(match number {
             _ if number == STEPS / 2 => Restrict,
             _ if number < STEPS / 2 || dice.one_in(4) => *dice.pick(&changes),
@@ -48,7 +58,7 @@ fn request(cluster: &Cluster, step: Step, times: &[Timestamp]) -> Option<String>
         let item = page["results"].as_array().and_then(|items| items.get(pick.checked_rem(items.len())?))?;
         Some(format!("/removed/{}?was={}", item["id"].as_str()?, item["path"].as_str()?.replace(' ', "%20")))
     };
-    let text = times.len().to_string();
+    let (text, backup) = (times.len().to_string(), cluster.local("backup", &[]));
     match step {
         Step::ReplaceFolder => {
             let files = FILES.map(|path| (&path["Vault/".len()..], text.as_str()));
@@ -56,6 +66,11 @@ fn request(cluster: &Cluster, step: Step, times: &[Timestamp]) -> Option<String>
         }
         Step::Write(pick) => drop(board.dav(&format!("PUT {}", FILES[pick % FILES.len()]), &[], &text)),
         Step::Restrict => board.runs("access Vault --write=ann"),
+        Step::BackUp => drop(board.does(&["backup", "--content", &backup])),
+        Step::RestoreBackup => drop(board.ctl(&["restore", &backup])),
+        Step::RestoreFromBackup(pick) => {
+            drop(board.ctl(&["restore", "--only", FILES[pick % FILES.len()], &backup]))
+        }
         Step::RemoveFile(pick) => return Some(format!("DELETE /files/{}", FILES[pick % FILES.len()])),
         Step::RemoveSubfolder => return Some("DELETE /files/Vault/sub".to_owned()),
         Step::Forget(pick) => return Some(format!("DELETE {}", item("", pick)?)),

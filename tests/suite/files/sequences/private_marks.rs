@@ -1,0 +1,147 @@
+//! A file and a folder are marked private on a board that shares everything, and then get a random history. The public
+//! gateway may serve none of their versions.
+
+use super::{try_seeds, Failure};
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::dice::Dice;
+use crate::support::files::becomes;
+use crate::support::logins::Login;
+use crate::support::public::{set, with_gateway};
+use pinfold_base::clock::Timestamp;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+const FILES: [&str; 4] = ["note", "diary/a", "diary/b", "diary/sub/c"];
+const FOLDERS: [&str; 2] = ["diary", "diary/sub"];
+const STEPS: usize = 24;
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Write(&'static str),
+    Merge(&'static str),
+    ReplaceFolder,
+    Copy(&'static str),
+    MoveOut(&'static str),
+    Remove(&'static str),
+    Undelete(&'static str),
+    EmptyRemoved,
+    Rewind(usize),
+    BackUp,
+    Restore,
+    RestoreOnly(&'static str),
+    Collect,
+    Kill,
+}
+
+fn draw(dice: &mut Dice) -> Vec<Step> {
+    use Step::*;
+    let step = |_| {
+        let (file, inner) = (*dice.pick(&FILES), *dice.pick(&FILES[1..]));
+        let (entry, time) = (*dice.pick(&[&FILES[..], &FOLDERS].concat()), dice.below(1_000));
+        *dice.pick(&[
+            Write(file),
+            Write(file),
+            Merge(inner),
+            ReplaceFolder,
+            Copy(entry),
+            MoveOut(entry),
+            Remove(entry),
+            Undelete(entry),
+            EmptyRemoved,
+            Rewind(time),
+            BackUp,
+            Restore,
+            RestoreOnly(entry),
+            Collect,
+            Kill,
+        ])
+    };
+    (0..STEPS).map(step).collect()
+}
+
+fn content_of(board: &Peer, path: &str) -> Option<String> {
+    let (_, stat) = board.request("GET", &format!("/files/{path}?format=stat")).unwrap();
+    Some(serde_json::from_str::<serde_json::Value>(&stat).unwrap()["cid"].as_str()?.to_owned())
+}
+
+/// Uploads a new version of these files of the folder.
+fn upload(cluster: &Cluster, paths: &[&str], number: usize, flag: &str) -> bool {
+    let texts = Vec::from_iter(paths.iter().map(|path| format!("{path} {number}")));
+    let files =
+        Vec::from_iter(paths.iter().zip(&texts).map(|(path, text)| (&path["diary/".len()..], &**text)));
+    let local = cluster.local(&format!("{number}/diary"), &files);
+    cluster.peers[0].ctl(&["add", flag, "--replace=diary", &local]).status.success()
+}
+
+/// Returns whether the step has succeeded. A new file gets no mark, so only existing ones are written.
+fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
+    let (board, number, backup) = (&cluster.peers[0], times.len(), cluster.local("backup", &[]));
+    let (runs, exists) =
+        (|args: &[&str]| board.ctl(args).status.success(), |path| content_of(board, path).is_some());
+    match step {
+        Step::Write(path) => {
+            exists(path) && board.dav(&format!("PUT {path}"), &[], number.to_string()).status < 300
+        }
+        Step::Merge(path) => exists(path) && upload(cluster, &[path], number, "--merge"),
+        Step::ReplaceFolder => {
+            FILES[1..].iter().copied().any(exists) && upload(cluster, &FILES[1..], number, "-Q")
+        }
+        Step::Copy(path) => {
+            board.dav(&format!("COPY {path}"), &[("Destination", &format!("/dav/copy{number}"))], "").status
+                < 300
+        }
+        Step::MoveOut(path) => runs(&["mv", path, &format!("moved{number}")]),
+        Step::Remove(path) => runs(&["rm", path]),
+        Step::Undelete(path) => runs(&["removed", "--restore", path]),
+        Step::EmptyRemoved => runs(&["removed", "--empty"]),
+        Step::Rewind(time) => runs(&["rewind", "/", &times[time % number].to_string()]),
+        Step::BackUp => runs(&["backup", "--content", &backup]),
+        Step::Restore => runs(&["restore", &backup]),
+        Step::RestoreOnly(path) => runs(&["restore", "--only", path, &backup]),
+        Step::Collect => runs(&["ipfs", "gc"]),
+        Step::Kill => {
+            cluster.peers[0].kill();
+            cluster.peers[0].start(&["daemon"]);
+            cluster.peers[0].wait_candidates(1);
+            true
+        }
+    }
+}
+
+fn run(_: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
+    let mut cluster = Cluster::with(1, |_, config| {
+        with_gateway(config);
+        set(config, &json!({}));
+    });
+    cluster.peers[0].put("note", "first");
+    assert!(upload(&cluster, &FILES[1..], 0, "-Q"));
+    cluster.peers[0].runs("private note; private diary; public --all");
+    assert!(take(&mut cluster, Step::BackUp, &[]));
+    let (mut private, mut times, mut commands, mut succeeded) = (BTreeMap::new(), Vec::new(), Vec::new(), 0);
+    for number in 0..=steps.len() {
+        let board = &cluster.peers[0];
+        private.extend(FILES.into_iter().filter_map(|path| Some((content_of(board, path)?, path))));
+        let is_served = |cid: &str| {
+            Login::default().status(board.public_gateway(), &format!("GET /ipfs/{cid}?format=raw")) == 200
+        };
+        // Once this is served, the board has reviewed all earlier changes.
+        let newest = board.put("news", format!("news {number}"));
+        becomes(true, || is_served(&newest));
+        if let Some((cid, path)) = private.iter().find(|(cid, _)| is_served(cid)) {
+            let what = format!("strangers get {cid}, a version of {path}");
+            return Err(Failure { what, steps: steps[..number].to_vec(), commands });
+        }
+        let Some(step) = steps.get(number) else { break };
+        times.push(Timestamp::now());
+        let has_succeeded = take(&mut cluster, *step, &times);
+        succeeded += usize::from(has_succeeded);
+        commands.push(format!("{step:?} -> {has_succeeded}"));
+    }
+    Ok(succeeded)
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn no_version_of_what_is_marked_private_is_served() {
+    try_seeds(4, draw, run);
+}
