@@ -265,6 +265,11 @@ impl Files {
                     "{path:?} is a restricted folder, and everyone would see a file in its place: choose another name"
                 )));
             }
+            if target.merge && !entry.is_folder() && old.node.is_folder() && old.node.files() > 0 {
+                return Err(Error::conflict(format!(
+                    "{path:?} is a folder, and a merge deletes nothing: give the file another name"
+                )));
+            }
             ops.push(self.removal(&old.node, true));
             is_private |= old.access().is_some() && entry.is_folder();
             settings = inherit(&mut entry, &old.node, incoming);
@@ -345,7 +350,14 @@ impl Files {
             while let Some((_, node)) = nodes.try_next().await? {
                 match self.tree.child(folder, &node.key)? {
                     Some(there) if there.is_folder() && node.is_folder() => pairs.push((node.id, there.id)),
-                    _ => {
+                    there => {
+                        // A merge deletes nothing, and the folder may have files that the client lacks.
+                        let has_files = there.is_some_and(|there| there.is_folder() && there.files() > 0);
+                        let taken = if has_files && taken == OnConflict::Replace {
+                            OnConflict::KeepBoth
+                        } else {
+                            taken
+                        };
                         let key = node.key.clone();
                         let incoming = IncomingEntry { is_upload: true, ..IncomingEntry::moved(node) };
                         let (mut ops, placed) = self.plan(

@@ -108,6 +108,7 @@ mod files {
     mod listing;
     mod losses;
     mod merge;
+    mod merge_copies;
     mod mfs;
     mod private;
     mod resume;

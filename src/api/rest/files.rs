@@ -98,6 +98,7 @@ pub(super) async fn stat(files: &Files, node_path: &NodePath) -> Result<FileStat
         writable: files.may_write(node_path)?,
         stored: None,
         out_of_reach: None,
+        has_lost: false,
         notes: Vec::new(),
     })
 }
@@ -171,12 +172,15 @@ impl Rest {
         if switch(call, "cid")? {
             stat.info.cid = files.content(&node_path.node).await?.cid.to_string();
         }
-        if switch(call, "copies")? {
+        if switch(call, "copies")? && switch(call, "in-reach")? {
+            let awaited = files.awaited_copies(&node_path.node).await?;
+            stat.stored = awaited.slowest.map(|copies| (copies.there, copies.wanted));
+            stat.out_of_reach = awaited.slowest.map(|copies| copies.out_of_reach).filter(|count| *count > 0);
+            stat.has_lost = awaited.has_lost;
+        }
+        if switch(call, "copies")? && stat.stored.is_none() {
             let summary = files.replica_summary(&node_path.node).await?;
-            let left_out = if switch(call, "in-reach")? { summary.silent } else { 0 };
-            let wanted = summary.wanted.saturating_sub(left_out).max(summary.wanted.min(1));
-            stat.stored = Some((summary.copies, wanted));
-            stat.out_of_reach = Some(summary.wanted - wanted).filter(|count| *count > 0);
+            stat.stored = Some((summary.copies, summary.wanted));
         }
         if format == Some("stat") {
             return answer(&stat);

@@ -193,7 +193,7 @@ fn leave_receipt(client: &Client, folder: &DiskFolder, path: &str) -> Outcome {
     let (receipt, _): (Receipt, _) = client.ask(&Method::GET, &route("/mirror-receipts", path)?)?;
     let (name, trip) = (
         format!("receipt-{}.json", receipt.site),
-        folder.read_json::<SourceFile>(SOURCE_FILE)?.unwrap_or_default().trip,
+        folder.read_json::<SourceFile>(SOURCE_FILE).ok().flatten().unwrap_or_default().trip,
     );
     let text = json::to_vec(&ReceiptFile { trip, receipt })?;
     loop {

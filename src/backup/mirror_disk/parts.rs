@@ -83,6 +83,16 @@ struct OtherDelta {
 }
 
 impl OtherDelta {
+    fn examine(disk: &Disk, name: &str) -> Result<Option<OtherDelta>> {
+        let Some(folder) = disk.top.child(name)? else { return Ok(None) };
+        let trip = folder.read_json::<SourceFile>(SOURCE_FILE)?.unwrap_or_default().trip;
+        Ok(Some(OtherDelta {
+            parts: folder.parts()?,
+            is_delivered: folder.receipts()?.last().is_some_and(|oldest| oldest.trip >= trip),
+            folder,
+        }))
+    }
+
     fn bytes(&self) -> u64 {
         self.parts.iter().map(|(_, size)| size).sum()
     }
@@ -101,16 +111,9 @@ pub(super) struct PartWriter<'a> {
 impl<'a> PartWriter<'a> {
     /// `folder` must have no delta.
     pub fn new(disk: &Disk, folder: &'a DiskFolder, max_bytes: u64) -> Result<Self> {
-        let mut others = Vec::new();
-        for name in disk.sources()? {
-            let Some(folder) = disk.top.child(&name)? else { continue };
-            let trip = folder.read_json::<SourceFile>(SOURCE_FILE)?.unwrap_or_default().trip;
-            others.push(OtherDelta {
-                parts: folder.parts()?,
-                is_delivered: folder.receipts()?.last().is_some_and(|oldest| oldest.trip >= trip),
-                folder,
-            });
-        }
+        // A delta that cannot be examined is left alone.
+        let others =
+            disk.sources()?.iter().filter_map(|name| OtherDelta::examine(disk, name).ok()?).collect();
         Ok(PartWriter { folder, others, max_bytes, written: 0, unreadable: 0 })
     }
 

@@ -112,6 +112,9 @@ pub struct FileStat {
     /// With `in-reach=true`, how many wanted copies `stored` leaves out, because their boards do not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub out_of_reach: Option<u16>,
+    /// With `in-reach=true`, whether some files have no copy left. `stored` is then about the others, if any.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub has_lost: bool,
     /// Messages about the side effects of a change of settings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -2,14 +2,15 @@
 
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
+use pinfold_state::tree::mirrors::SOURCE_IDENTITY;
 use pinfold_state::tree::{ContentRef, Entry, EntryKind, FolderForm, StoredCid};
 use serde::{Deserialize, Serialize};
 
-/// Shared by the versions of one file. It only has to tell apart the files that follow each other at one path.
+/// Shared by the versions of one file or folder. It only has to tell apart those that follow each other at one path.
 pub(super) type FileIdentity = u32;
 
-/// Depth, name, kind, content, size, time and mode. The identity follows the bytes of the CID, where releases
-/// before 0.32 ignore it.
+/// Depth, name, kind, content, size, time and mode. The identity is where releases before 0.32 ignore it: after the
+/// bytes of a file's CID, and in the place of a folder's size.
 type EncodedEntry<'a, Kind> = (usize, &'a str, Kind, Option<(&'a [u8], u64)>, u64, Option<i64>, Option<u32>);
 
 /// Serde serves only temporary files; an index has the [encoded form](IndexEntry::encode).
@@ -21,7 +22,7 @@ pub(super) struct IndexEntry {
     pub kind: IndexKind,
     /// A folder has it only if its blocks cannot be derived from its entries.
     pub content: Option<ContentRef>,
-    /// Folders have none, nor have the files of other programs and of releases before 0.32.
+    /// Other programs and releases before 0.32 give none.
     pub identity: Option<FileIdentity>,
     /// 0 for a folder.
     pub size: u64,
@@ -40,9 +41,15 @@ pub(super) enum IndexKind {
     Unreadable,
 }
 
+/// Which of the source's files or folders an entry of a mirror is.
+pub(super) fn identity_at_source(entry: &Entry) -> Option<FileIdentity> {
+    entry.properties.get(SOURCE_IDENTITY)?.parse().ok()
+}
+
 impl IndexEntry {
     pub fn of(depth: usize, entry: Entry) -> IndexEntry {
-        let identity = (!entry.is_folder()).then_some(entry.line as FileIdentity);
+        // A mirror keeps some entries whose identity changes, and has to pass that change on.
+        let identity = Some((entry.line as FileIdentity ^ identity_at_source(&entry).unwrap_or(0)).max(1));
         let (kind, size) = match entry.body {
             EntryKind::Folder(folder) => (IndexKind::Folder(folder.form), 0),
             EntryKind::Symlink(target) => (IndexKind::Symlink(target), entry.size),
@@ -62,26 +69,39 @@ impl IndexEntry {
 
     pub fn encode(&self, page: &mut Vec<u8>) -> Result<()> {
         let mut cid = self.content.as_ref().map(|content| cid::key(&content.cid.0)).unwrap_or_default();
-        cid.extend(self.identity.into_iter().flat_map(FileIdentity::to_be_bytes));
+        let size = if self.is_folder() {
+            self.identity.map_or(0, u64::from)
+        } else {
+            cid.extend(self.identity.into_iter().flat_map(FileIdentity::to_be_bytes));
+            self.size
+        };
         let content = self.content.as_ref().map(|content| (&cid[..], content.dag_size));
         let encoded: EncodedEntry<'_, _> =
-            (self.depth, &self.name, &self.kind, content, self.size, self.modified, self.mode);
+            (self.depth, &self.name, &self.kind, content, size, self.modified, self.mode);
         postcard::to_io(&encoded, page).map(drop).map_err(|error| Error::internal(error.to_string()))
     }
 
     /// The first entry of a page, and the rest of that page.
     pub fn decode(page: &[u8]) -> Option<(IndexEntry, &[u8])> {
-        let ((depth, name, kind, encoded, size, modified, mode), rest): (EncodedEntry<'_, _>, _) =
+        let ((depth, name, kind, encoded, mut size, modified, mode), rest): (EncodedEntry<'_, _>, _) =
             postcard::take_from_bytes(page).ok()?;
         let (mut content, mut identity) = (None, None);
         if let Some((mut bytes, dag_size)) = encoded {
             content = Some(ContentRef { cid: StoredCid(Cid::read_bytes(&mut bytes).ok()?), dag_size });
             identity = bytes.first_chunk().copied().map(FileIdentity::from_be_bytes);
         }
+        if matches!(kind, IndexKind::Folder(_)) {
+            identity = std::mem::take(&mut size).try_into().ok().filter(|identity| *identity > 0);
+        }
         Some((
             IndexEntry { depth, name: name.to_owned(), kind, content, identity, size, modified, mode },
             rest,
         ))
+    }
+
+    /// Whether it is known to be another file or folder than this entry of a mirror.
+    pub fn differs_from(&self, old: &Entry) -> bool {
+        self.identity.zip(identity_at_source(old)).is_some_and(|(new, old)| new != old)
     }
 
     pub fn is_folder(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Stages the [changes](PlanAction) that turn a mirror's folder into a version, by reading both in the same order.
 
-use super::entry::{FileIdentity, IndexEntry, IndexKind};
+use super::entry::{identity_at_source, IndexEntry, IndexKind};
 use super::holdings::Holdings;
 use super::index::Index;
 use super::storage::working_folder;
@@ -11,7 +11,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
-use pinfold_base::runtime::boxed;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::PublicScope;
 use pinfold_files::new_id;
 use pinfold_ipfs::car;
@@ -24,17 +24,16 @@ use pinfold_state::tree::{
     ReplicationFactors, TreeWalk, ROOT, STAGED,
 };
 use pinfold_state::{version, Pin};
+use std::collections::BTreeSet;
 use std::iter::Peekable;
 
 const MAX_LISTED: usize = 20;
 const MAX_LISTED_PATH: usize = 1_024;
 const MAX_LINK_TARGET: usize = 4_096;
 const UNAVAILABLE: &str = "the source could not provide it";
+const ONLY_IN_REMOVED: &str =
+    "the source could not provide it, but Removed has its content: restore that to keep it";
 const MALFORMED: &str = "it is not a valid file";
-
-fn identity_of(file: &Entry) -> Option<FileIdentity> {
-    file.properties.get(SOURCE_IDENTITY)?.parse().ok()
-}
 
 /// A folder whose entries are being compared.
 struct Level {
@@ -52,6 +51,7 @@ pub(super) struct Planner<'a> {
     surveyor: Surveyor<'a>,
     folder: NodePath,
     copies: ReplicationFactors,
+    shared: BTreeSet<EntryId>,
     levels: Vec<Level>,
     batch: OpBatch,
     plan: Plan,
@@ -72,12 +72,14 @@ impl<'a> Planner<'a> {
         id: EntryId,
     ) -> Result<Plan> {
         let folder = service.folder(folder)?;
+        let files = service.files.view(Principal::board());
         let mut planner = Planner {
             service,
             holdings,
             surveyor: Surveyor::new(service, holdings)?,
-            copies: service.files.view(Principal::board()).copies(&folder),
+            copies: files.copies(&folder),
             folder,
+            shared: runtime::unblock(move || files.shared_entries()).await?,
             levels: Vec::new(),
             batch: OpBatch::default(),
             plan: Plan {
@@ -155,7 +157,10 @@ impl<'a> Planner<'a> {
             (key, old)
         };
         let is_same = |old: &Node| match (&new.kind, &old.body) {
-            (IndexKind::Folder(_), EntryKind::Folder(_)) => true,
+            // Replacing a folder rewrites all below it, which is worthwhile only if it is shared.
+            (IndexKind::Folder(_), EntryKind::Folder(_)) => {
+                new.depth == 0 || !(new.differs_from(old) && self.shared.contains(&old.id))
+            }
             (IndexKind::File, EntryKind::File) | (IndexKind::Symlink(_), EntryKind::Symlink(_)) => {
                 new.content.map(|content| content.cid.0) == old.cid()
             }
@@ -193,7 +198,7 @@ impl<'a> Planner<'a> {
         }
         let modified = new.modified.unwrap_or(old.modified);
         if pin.is_some()
-            || new.identity.is_some_and(|identity| identity_of(&old) != Some(identity))
+            || new.identity.is_some_and(|identity| identity_at_source(&old) != Some(identity))
             || (modified, new.mode, &new.name) != (old.modified, old.mode, &old.name)
             || old.as_folder().is_some_and(|folder| new.kind != IndexKind::Folder(folder.form))
         {
@@ -210,11 +215,13 @@ impl<'a> Planner<'a> {
     #[boxed]
     async fn put(&mut self, new: &IndexEntry, key: Vec<u8>, old: Option<Node>) -> Result<()> {
         let (mut entry, mut pin) = (self.outline(new)?, None);
+        entry.copies = old.as_ref().and_then(|old| old.copies);
         if !new.is_folder() {
             let Some(file) = new.file() else { return self.skip(new, UNAVAILABLE) };
             let (state, dag_size) = self.surveyor.check_file(file).await?;
             if state == FileState::Incomplete {
-                return self.skip(new, UNAVAILABLE);
+                let is_in_removed = self.holdings.only_removed.contains(file.cid.0)?;
+                return self.skip(new, if is_in_removed { ONLY_IN_REMOVED } else { UNAVAILABLE });
             }
             pin = self.pin_of(file.cid.0, &new.name)?;
             (entry.content, entry.keeper, entry.size) =
@@ -244,7 +251,7 @@ impl<'a> Planner<'a> {
     /// Whether a file is a new version of `old`, and so gets its links and its mark. Its content must not have been
     /// moved or copied there from another of the mirror's files.
     fn continues(&self, new: &IndexEntry, content: &Cid, old: &Node) -> Result<bool> {
-        if new.identity.zip(identity_of(old)).is_some_and(|(new, old)| new != old) {
+        if new.differs_from(old) {
             return Ok(false);
         }
         let is_known = self.holdings.had_file(content)? || self.holdings.only_removed.contains(content)?;

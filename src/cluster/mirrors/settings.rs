@@ -175,12 +175,14 @@ impl MirrorService {
                 (mirror.record, mirror.shown, mirror.stage, mirror.index, mirror.skipped) =
                     Default::default();
             }
+            // The alert's age and the interval mend no problem.
+            if (&old.name, &old.network, old.limit_bytes)
+                != (&settings.name, &settings.network, settings.limit_bytes)
+            {
+                mirror.problem = None;
+            }
             match self
-                .save_mirror(
-                    folder.node.id,
-                    Mirror { settings: settings.clone(), problem: None, ..mirror },
-                    secret.clone(),
-                )
+                .save_mirror(folder.node.id, Mirror { settings: settings.clone(), ..mirror }, secret.clone())
                 .await
             {
                 Err(error) if error.kind() == Kind::Conflict && attempts.next().is_some() => {

@@ -1,11 +1,12 @@
 //! One update of a mirror: judge the record, accept the index, store the blocks, stage the plan, and apply it.
 
 use super::delta::{Delta, DeltaItem};
+use super::entry::identity_at_source;
 use super::holdings::Holdings;
 use super::index::{malformed, Index};
 use super::planning::Planner;
 use super::signing::{after_former_keys, is_older, verify_loss, verify_record};
-use super::storage::WorkingUpload;
+use super::storage::{if_found, WorkingUpload};
 use super::survey::{Survey, Surveyor};
 use super::{MirrorService, MirrorStatus, Receipt};
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use pinfold_state::tree::mirrors::{
     Mirror, MirrorLookup as _, MirrorNetwork, MirrorStage, MirrorStep, ResolvedName,
 };
 use pinfold_state::tree::{EntryId, Lookup as _, Op, STAGED};
+use pinfold_state::version::SOURCE_IDENTITIES;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -127,6 +129,15 @@ impl<'a> Update<'a> {
             && self.index.is_some())
     }
 
+    /// Whether a release before 0.32 has applied the present version, and dropped its identities.
+    async fn lacks_identities(&self) -> Result<bool> {
+        let is_unknown = identity_at_source(&self.service.folder(self.id)?.node).is_none()
+            && self.service.local.tree().speaks(SOURCE_IDENTITIES)?;
+        let Some(index) = self.index.as_ref().filter(|_| is_unknown) else { return Ok(false) };
+        let top = if_found(index.entries(&self.service.blocks()?).next().await)?.flatten();
+        Ok(top.is_none_or(|top| top.identity.is_some()))
+    }
+
     #[boxed]
     async fn survey(&mut self, index: &Index, lost_at_source: &FingerprintSet) -> Result<Survey> {
         if !std::mem::replace(&mut self.has_read_files, true) {
@@ -188,7 +199,10 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         if is_older(&offered.resolution, &self.mirror.resolution)? {
             return Ok(Some(UpdateOutcome::Older));
         }
-        if !self.mirror.resolution.ends_with(&offered.resolution) || !self.lacks_nothing().await? {
+        if !self.mirror.resolution.ends_with(&offered.resolution)
+            || !self.lacks_nothing().await?
+            || self.lacks_identities().await?
+        {
             return Ok(None);
         }
         self.confirm(offered).await.map(Some)

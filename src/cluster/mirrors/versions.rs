@@ -17,7 +17,7 @@ use pinfold_ipfs::unixfs::BlockSink;
 use pinfold_public::ipns::IpnsRecord;
 use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::mirrors::{MirrorLookup as _, Source, SourceVersion};
-use pinfold_state::tree::{EntryId, Lookup as _, StoredCid, Tree, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, Node, StoredCid, Tree, ROOT};
 use pinfold_state::version::SOURCE_IDENTITIES;
 use smol::lock::Semaphore;
 use std::sync::Arc;
@@ -149,16 +149,19 @@ async fn write_index(
     let path = snapshot.path_to(folder)?.filter(|path| path.area() == ROOT).ok_or_else(not_offered)?;
     let (mut missing, mut writer) =
         (MissingEntries::below(service, &snapshot, &path).await?, IndexWriter::default());
-    writer.push(&IndexEntry::of(0, *path.node.entry), sink).await?;
     // An older board would write the same folder without them, and so make another version.
     let has_identities = snapshot.speaks(SOURCE_IDENTITIES)?;
+    let described = |depth, node: Node| {
+        let entry = IndexEntry::of(depth, *node.entry);
+        IndexEntry { identity: entry.identity.filter(|_| has_identities), ..entry }
+    };
+    writer.push(&described(0, path.node), sink).await?;
     let mut below = runtime::unblocked(snapshot.walk(folder));
     // The depth of a stale entry that was left out, whose contents must be left out too.
     let mut stale_depth = usize::MAX;
     loop {
         let (next, node) = below.try_next().await?.unzip();
-        let mut own =
-            next.as_ref().zip(node).map(|(path, node)| IndexEntry::of(path.split('/').count(), *node.entry));
+        let mut own = next.as_ref().zip(node).map(|(path, node)| described(path.split('/').count(), node));
         if own.as_ref().is_some_and(|own| own.depth > stale_depth) {
             continue;
         }
@@ -172,10 +175,7 @@ async fn write_index(
             }
         }
         match own {
-            Some(mut entry) => {
-                entry.identity.take_if(|_| !has_identities);
-                writer.push(&entry, sink).await?;
-            }
+            Some(entry) => writer.push(&entry, sink).await?,
             None if next.is_none() => break,
             None => {}
         }

@@ -80,6 +80,13 @@ impl LaterSharing {
 }
 
 impl Files {
+    /// The entries that have a mark, a following link, an offer or a token of their own. Blocks.
+    pub fn shared_entries(&self) -> Result<BTreeSet<EntryId>> {
+        let roster = self.service.local.accounts().roster()?;
+        let scopes = roster.rights.grants.values().filter_map(|grant| Some(grant.scope.as_ref()?.folder));
+        Ok(LaterSharing::find(self, Some(&[]))?.shared().flatten().copied().chain(scopes).collect())
+    }
+
     /// Whether a mark, link or offer gives an entry to strangers. Blocks.
     pub fn is_shared(&self, path: &str) -> Result<bool> {
         Ok(LaterSharing::find(self, Some(&[]))?.covers(&self.get(&TreePath::parse(path)?)?))

@@ -13,6 +13,7 @@
 //! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
 //! | `upgrade` | converting named pins to entries |
 
+mod awaited;
 pub mod bulk;
 pub(super) mod claim_check;
 mod copies;

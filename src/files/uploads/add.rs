@@ -35,6 +35,7 @@ mod gaps;
 mod holder;
 mod listing;
 mod local_content;
+mod merge_needs;
 mod outline;
 mod partial;
 #[cfg(test)]
@@ -423,7 +424,8 @@ impl UploadImport {
     async fn pin(&mut self, root: Cid) -> Result<Option<PlacedEntry>> {
         let mut pin = Pin { mode: PinMode::Recursive, ..self.upload.pin(root)? };
         if let Some(tree_upload) = &mut self.tree_upload {
-            let placed = tree_upload.commit(&self.service, pin.clone(), &self.options.pin).await?;
+            let placed = tree_upload.commit(&self.service, pin.clone(), &self.options).await?;
+            self.shortfall = placed.shortfall.or(self.shortfall);
             if self.options.also_pins {
                 self.service.pins.pin_uploaded(pin, self.options.pin.keep).await?;
             }

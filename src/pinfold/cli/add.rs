@@ -16,7 +16,7 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::input::raw;
 use pinfold_base::input::value::duration;
 use pinfold_base::log::plain;
-use pinfold_base::types::{AddedOutput, PinJson, RenamedPath, Shortfall};
+use pinfold_base::types::{AddedOutput, PinJson, RenamedPath, Shortfall, PUBLIC_KEY};
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::output::Encoding;
 use pinfold_client::progress::{Progress, Unit};
@@ -74,12 +74,17 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     let sources = args.paths.iter().map(|word| UploadSource::of(word, rules)).collect::<Outcome<Vec<_>>>()?;
 
     let request = AddRequest { args, sources, rules, query, notes: UploadWarnings::default() };
+    let mut paths = Vec::new();
     let (root, uploaded, hidden) = match if args.merge { merge::run(ctl.client, &request)? } else { None } {
-        Some(merged) => (show_all(ctl, args, merged.lines)?, merged.uploaded, merged.hidden),
+        Some(merged) => {
+            let lines =
+                merged.lines.inspect(|line| paths.extend(line.iter().flat_map(|line| line.path.clone())));
+            (show_all(ctl, args, lines)?, merged.uploaded, merged.hidden)
+        }
         None => {
             let preflight = Preflight::at(&request.sources, rules, if ctl.own { SKIP_HINT } else { "" })?;
             let hidden = report_preflight(&preflight);
-            let root = send_all(ctl, &request, preflight)?;
+            let root = send_all(ctl, &request, preflight, &mut paths)?;
             (root.clone(), root.cid, hidden)
         }
     };
@@ -98,13 +103,13 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         warn_about_merge(ctl, args, cid, merged.as_deref());
     }
     // A merge uploads only what differs, but the rest may lack copies too.
-    if let Some(path) = merged.as_ref().filter(|_| waiting.wait && (args.merge || uploaded.is_none())) {
+    for path in paths.iter().filter(|_| waiting.wait && (args.merge || uploaded.is_none())) {
         wait::until_stored(ctl.client, &tree_path(path)?, &waiting, limit)?;
     }
     let Some(cid) = uploaded.filter(|_| !args.no_pin && (waiting.wait || args.expire_in.is_some())) else {
         return Ok(());
     };
-    let pin = match ctl.client.ask::<PinJson>(&Method::GET, &format!("/allocations/{cid}")) {
+    let mut pin = match ctl.client.ask::<PinJson>(&Method::GET, &format!("/allocations/{cid}")) {
         Ok((pin, _)) => pin,
         // The files of a merged folder may have pins of their own by now.
         Err(Failure::Api(refusal)) if args.merge && refusal.code == 404 => return Ok(()),
@@ -121,6 +126,10 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         print_note(&longer);
     }
     if waiting.wait {
+        if args.merge {
+            // Waits for the holders that answer, however few.
+            pin.replication_factor_min = 0;
+        }
         wait::until(ctl.client, &pin, TrackerStatus::Pinned, &waiting, limit)?;
     }
     Ok(())
@@ -134,8 +143,13 @@ pub(super) fn report_preflight(preflight: &Preflight) -> Option<String> {
     preflight.hidden_left_out()
 }
 
-/// Uploads everything and prints the results. Returns the last one.
-fn send_all(ctl: &mut Ctl<'_>, request: &AddRequest<'_>, preflight: Preflight) -> Outcome<AddedOutput> {
+/// Uploads everything and prints the results. Returns the last one, and adds the places of the roots to `paths`.
+fn send_all(
+    ctl: &mut Ctl<'_>,
+    request: &AddRequest<'_>,
+    preflight: Preflight,
+    paths: &mut Vec<String>,
+) -> Outcome<AddedOutput> {
     let args = request.args;
     let progress = Progress::start("adding", Unit::Bytes, preflight.bytes);
     let upload = upload::start(
@@ -153,6 +167,7 @@ fn send_all(ctl: &mut Ctl<'_>, request: &AddRequest<'_>, preflight: Preflight) -
             serde_json::from_value::<Option<_>>(value.clone()).map_err(odd)?.unwrap_or_default();
         ctl.print(&value, "")?;
         items.iter().try_for_each(|item| show(ctl, args, item, None))?;
+        paths.extend(items.iter().flat_map(|item| item.path.clone()));
         return Ok(items.into_iter().rfind(|item| item.cid.is_some()).unwrap_or_default());
     }
     let mut last = AddedOutput::default();
@@ -170,6 +185,7 @@ fn send_all(ctl: &mut Ctl<'_>, request: &AddRequest<'_>, preflight: Preflight) -
                 ctl.out.flush()
             }
         })?;
+        paths.extend(item.path.clone());
         last = item;
     }
     Ok(last)
@@ -197,14 +213,17 @@ fn show_all(
     Ok(kept.pop().unwrap_or_default())
 }
 
-/// Warns if the uploaded CID differs from the merged folder's and so is not kept, and if `--public` has left
-/// that folder private.
+/// Warns if the uploaded CID differs from the merged folder's and so is not kept, and if a mark does not
+/// cover that folder.
 fn warn_about_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option<&str>) {
     let Some(Ok((folder, _))) = path.and_then(|path| TreePath::parse(path).ok()).map(|path| ctl.stat(&path))
     else {
         return;
     };
     if folder.info.cid != cid {
+        if args.metadata.contains(&format!("{PUBLIC_KEY}=false")) {
+            print_note("the private mark covers only the files that were sent; restrict the folder to keep all of it private");
+        }
         if args.public && !folder.public {
             let path = quoted(Path::new(&folder.path));
             print_note(&here(format!("{path} is not public, because it has other files too; `pinfold public {path}` publishes all of it")));

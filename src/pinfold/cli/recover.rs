@@ -106,6 +106,7 @@ fn as_json(report: &SurvivorReport) -> Value {
         "term": s.term,
         "last_term": s.last.term,
         "last_index": s.last.index,
+    "rolled_back": s.is_rolled_back,
         "committed": s.committed,
         "applied": s.applied.index,
         "pins": report.pins,
@@ -125,6 +126,12 @@ fn survivor_text(report: &SurvivorReport) -> String {
     line("cluster", format!("{:016x}, {needed} of {voters} voters must agree", s.cluster_id));
     line("peer", format!("{}, Raft id {:016x}", report.peer, s.raft_id));
     line("freshness", format!("term {}, entry {}", s.last.term, s.last.index));
+    if s.is_rolled_back {
+        line(
+            "OLDER COPY",
+            "another board has changes that this one lacks, whatever their numbers say".into(),
+        );
+    }
     line("committed", format!("entry {}, as far as this peer knows", s.committed));
     line("on disk", format!("{} pins, as of entry {}", report.pins, s.applied.index));
     line("last written", report.written.map_or_else(|| "unknown".into(), rfc3339));

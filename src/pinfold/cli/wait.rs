@@ -6,6 +6,7 @@
 
 use super::files::{address, shown};
 use hyper::Method;
+use pinfold_base::advice::here;
 use pinfold_base::clock::format_duration;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
@@ -120,14 +121,19 @@ pub fn until_stored(
     timeout: Option<Duration>,
 ) -> Outcome {
     let started = Instant::now();
-    let progress = Progress::start("pinning", Unit::Peers, 0);
+    let (progress, mut has_warned) = (Progress::start("pinning", Unit::Peers, 0), false);
     loop {
+        let asked = Instant::now();
         let (stat, _): (FileStat, _) =
             client.ask(&Method::GET, &format!("{}?format=stat&copies=true&in-reach=true", address(path)))?;
         // An older board does not report copies, so its acknowledgement of the upload has to do.
         let Some((there, of)) = stat.stored else { return Ok(()) };
         progress.set_total(of.into());
         progress.counter().set(there.into());
+        if stat.has_lost && !std::mem::replace(&mut has_warned, true) {
+            let list = here("`pinfold ls --lost` lists them");
+            progress.print(|| eprintln!("no board has some files of \"{}\": {list}", shown(&stat.path)));
+        }
         if (1..=there.into()).contains(&waiting.limit) {
             return Ok(());
         }
@@ -142,6 +148,10 @@ pub fn until_stored(
             }
             return Ok(());
         }
+        // A large folder takes long to check, and the board needs time for the copies too.
+        std::thread::sleep(
+            asked.elapsed().min(timeout.unwrap_or(Duration::MAX).saturating_sub(started.elapsed())),
+        );
         pause(started, timeout, || format!("\"{}\" is on {there} of {of} boards", shown(&stat.path)))?;
     }
 }

@@ -11,6 +11,7 @@ use pinfold_cluster::{FormerCluster, LeftoverList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
 use pinfold_state::store::{self, LogStore as _, StateStore, StoreOptions};
+use pinfold_state::{RaftRole, StateMachine};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -34,11 +35,14 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
         keep_vault(folder, data);
         let own = store::open(data)?.0.incarnation();
         let state = replayed(data)?;
+        let members = StateMachine::open(state.clone())?.members();
+        let is_sole_voter =
+            members.iter().all(|member| (member.role == RaftRole::Voter) == (member.raft_id == own.raft_id));
         let former = FormerCluster {
             cluster_id: own.cluster_id,
             raft_id: own.raft_id,
-            // What an older copy has added is in no other log, however long that is.
-            last: (super::rollback::is_noted(data) == Ok(false)).then(|| state.applied()),
+            // A sole voter's data may be an older copy, whose later entries are in no other log.
+            last: (!is_sole_voter).then(|| state.applied()),
             covered_by: None,
         };
         LeftoverList::in_folder(folder.path()).record(&state, former)

@@ -12,6 +12,11 @@ use raft::eraftpb::{EntryType, Message};
 const MAX_SKIPPED_TERMS: u64 = 1 << 14;
 
 impl Driver {
+    pub(super) fn is_sole_voter(&self) -> bool {
+        let voters = self.members.values().filter(|member| member.role == RaftRole::Voter);
+        voters.map(|voter| voter.raft_id).eq([self.settings.raft_id])
+    }
+
     /// Takes the lead without waiting for the election timeout. Raft takes entries of one index and term for equal,
     /// so a random term keeps two starts from the same data apart.
     pub(super) fn lead_alone(&mut self) -> Result<()> {
@@ -41,11 +46,7 @@ impl Driver {
 
     /// Call this with the response of a peer that has committed an entry which this peer lacks.
     pub(super) fn check_not_rolled_back(&self, response: &Message) -> Result<()> {
-        let has_other_voter = self
-            .members
-            .values()
-            .any(|member| member.role == RaftRole::Voter && member.raft_id != self.settings.raft_id);
-        let learner = self.members.get(&response.from).filter(|_| self.leads() && !has_other_voter);
+        let learner = self.members.get(&response.from).filter(|_| self.leads() && self.is_sole_voter());
         learner.map_or(Ok(()), |learner| {
             Err(Error::corrupt(here(format!(
                 "{:?} has an entry {} in its log that this peer lacks: {SOLE_VOTER_ROLLED_BACK}; run \

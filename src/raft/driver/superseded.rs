@@ -82,7 +82,15 @@ impl Driver {
         let log = self.node.raft.store().log();
         let covered = RecoveryNotice { into, covered: true, beyond: 0 };
         let (mark, last) = (log.first_index() - 1, log.last_index());
-        let fresher = |at: Applied| (at.term, at.index) > (upto.term, upto.index);
+        // A sole voter has every entry of its learners, unless its data is an older copy.
+        if self.is_sole_voter() && upto.index >= mark && log.term(upto.index)? != Some(upto.term) {
+            return Ok(RecoveryNotice { into, covered: false, beyond: last });
+        }
+        // The terms of such a copy prove nothing.
+        let committed = self.node.raft.raft_log.committed;
+        let fresher = |at: Applied| {
+            (at.term, at.index) > (upto.term, upto.index) || at.index > upto.index && at.index <= committed
+        };
         let mut index = last;
         while index > mark && last - index < MAX_SCANNED_ENTRIES {
             let Some(entry) = log.entries(index, index + 1, 0)?.pop() else { break };

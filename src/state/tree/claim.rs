@@ -304,7 +304,13 @@ impl TreeEditor<'_> {
         }
         self.check_pins(&new)?;
         self.mark_pins_dirty(&path.node, true);
-        Ok(self.rewrite(&path.node, &new)?)
+        let was_private =
+            self.txn.speaks(crate::version::SOURCE_IDENTITIES)? && self.is_private(&path.node)?;
+        self.rewrite(&path.node, &new)?;
+        if was_private {
+            self.mark_private(&new, new.is_bundled())?;
+        }
+        Ok(())
     }
 
     /// Turns an added entry into an ordinary file with the same number of copies.

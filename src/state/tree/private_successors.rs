@@ -44,14 +44,22 @@ impl TreeEditor<'_> {
         Ok(())
     }
 
-    /// Marks the version that replaces a private one, unless it has a mark, or its pin was shared before.
+    /// Marks the version that replaces a private one.
     pub(super) fn inherit_private_mark(&mut self, arrived: &Node) -> ApplyResult<()> {
-        if !self.private_lines.remove(&arrived.line) || is_empty_file(arrived) {
+        if !self.private_lines.remove(&arrived.line) {
+            return Ok(());
+        }
+        self.mark_private(arrived, self.unstaged == Some(arrived.id))
+    }
+
+    /// Marks the pin of an entry, unless it has a mark, or was shared before.
+    pub(super) fn mark_private(&mut self, arrived: &Node, is_merged: bool) -> ApplyResult<()> {
+        if is_empty_file(arrived) {
             return Ok(());
         }
         let Some(pin) = self.keeper_of(arrived)?.filter(|pin| pin.mark().is_none()) else { return Ok(()) };
         // The files of a merge share a pin too, but arrive together.
-        if self.unstaged != Some(arrived.id) && self.keeps_other_entry(&pin, arrived.id)? {
+        if !is_merged && self.keeps_other_entry(&pin, arrived.id)? {
             return Ok(());
         }
         let mut claims = Claims::of(self.txn, pin)?;
@@ -89,7 +97,7 @@ impl TreeEditor<'_> {
         Ok(false)
     }
 
-    fn is_private(&mut self, node: &Node) -> Result<bool> {
+    pub(super) fn is_private(&mut self, node: &Node) -> Result<bool> {
         Ok(self.keeper_of(node)?.is_some_and(|pin| pin.mark() == Some(false)))
     }
 

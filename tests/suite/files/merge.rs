@@ -266,6 +266,7 @@ fn a_merge_without_changes_reports_the_boards_that_are_off() {
         output.status.success() == succeeds && String::from_utf8_lossy(&said).contains(words)
     };
     assert!(merges_with(true, "not waiting for boards that do not answer"));
+    peer.does(&["add", "--wait", "--wait-timeout=30s", "--merge", &cluster.local("mm", &[("new", "two")])]);
     peer.runs("copies mm --min 3");
     becomes(true, || merges_with(false, "wait for 3 boards, but only 2"));
 }
@@ -278,4 +279,20 @@ fn a_merge_without_changes_counts_peers_on_one_machine_once() {
     peer.does(&nightly);
     peer.runs("copies mm --min 2");
     peer.refuses(&nightly, "only 1 on different machines");
+}
+
+#[test]
+fn a_merge_puts_no_file_in_the_place_of_a_folder() {
+    let cluster = Cluster::of(1);
+    let (peer, local) = (&cluster.peers[0], cluster.local("mm", &[("2019/beach", "one")]));
+    let (nightly, year) = (["add", "--merge", "--replace=mm", &local], format!("{local}/2019"));
+    peer.does(&nightly);
+    fs::remove_dir_all(&year).and_then(|()| std::os::unix::fs::symlink("elsewhere", &year)).unwrap();
+    for _ in 0..2 {
+        peer.does(&nightly);
+        assert_eq!(peer.names("mm"), ["2019", "2019 (2)"]);
+    }
+    fs::remove_dir_all(&local).and_then(|()| fs::write(&local, "a file")).unwrap();
+    peer.refuses(&nightly, "a merge deletes nothing");
+    assert_eq!(peer.read("mm/2019/beach"), "one");
 }

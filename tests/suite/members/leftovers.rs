@@ -310,3 +310,21 @@ fn put_back_after(home: &mut Peer, names: &[&str]) {
     home.stop();
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&image, &data)).unwrap();
 }
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_recovery_does_not_cover_an_older_copy_with_a_shorter_log() {
+    let mut cluster = Cluster::with(2, board_config);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    put_back_after(home, &["a", "b", "c", "d"]);
+    far.stop();
+    home.start(&["daemon"]);
+    store(home, "after", 1);
+    far.runs("state recover --force --yes");
+    far.start(&["daemon"]);
+    becomes(true, || home.log().contains("you must decide"));
+    home.stop();
+    home.runs("state cleanup -f");
+    home.start(&["daemon", "--bootstrap", &far.address()]);
+    becomes(["after"], || leftovers(far));
+}

@@ -443,6 +443,7 @@ fn an_older_disk_does_not_end_the_report_of_a_damaged_version() {
     let part = &sites.parts()[0];
     std::fs::write(part, &std::fs::read(part).unwrap()[..150]).unwrap();
     boat.sync(&sites.stick);
+    boat.runs("mirror set --max-age=30d Charts");
     assert!(boat.sync(&older) == "current" && boat.mirror()["problem"].is_string());
     assert!(sites.trip() == "updated" && boat.mirror()["problem"].is_null());
 }

@@ -213,3 +213,34 @@ fn a_new_file_under_an_old_name_gets_neither_its_link_nor_its_mark() {
     harbour.put("Charts/notice", "more wages");
     assert_eq!(shared_after_a_trip(), (404, false));
 }
+
+#[test]
+fn another_folder_under_an_old_name_does_not_get_its_link() {
+    let sites = Sites::new(&[("open/notice", "one"), ("crew/wages", "figures")]);
+    let (harbour, boat) = sites.boards();
+    sites.trip();
+    let link = boat.json("POST", "/links?file=Charts/open&follow=true");
+    let status = |name| {
+        boat.request("GET", &format!("{}/{name}", link["path"].as_str().unwrap().trim_end_matches('/')))
+            .unwrap()
+            .0
+    };
+    harbour.put("Charts/open/news", "two");
+    sites.trip();
+    assert_eq!(status("news"), 200);
+    harbour.runs("mv Charts/open Charts/old; mv Charts/crew Charts/open");
+    sites.trip();
+    assert_eq!(status("wages"), 404);
+    sites.assert_equal();
+}
+
+#[test]
+fn a_file_keeps_its_own_copies_through_an_update() {
+    let sites = Sites::of(Cluster::of(1), Cluster::of(2), &[("deed", "one")]);
+    let (harbour, boat) = sites.boards();
+    sites.trip();
+    boat.runs("copies Charts 1; copies Charts/deed 2");
+    let new = harbour.put("Charts/deed", "two");
+    sites.trip();
+    boat.wait_status(&new, "pinned", 2);
+}

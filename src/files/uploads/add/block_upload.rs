@@ -194,7 +194,7 @@ impl FileService {
         Holder::start(board, |batches, accept| store_remotely(service, board.peer, fetches, batches, accept))
     }
 
-    fn needs(&self, options: &PinOptions) -> AckPolicy {
+    pub(super) fn needs(&self, options: &PinOptions) -> AckPolicy {
         let (fewest, _) = self.pins.factors_or_defaults(options);
         let wanted = usize::try_from(fewest).unwrap_or_else(|_| self.local.holder_ids().len());
         AckPolicy { wanted, min: options.min_boards.into(), ..AckPolicy::default() }

@@ -126,7 +126,7 @@ fn any_stays(boards: &[Board]) -> bool {
 }
 
 impl AckPolicy {
-    fn boards(self) -> usize {
+    pub(super) fn boards(self) -> usize {
         self.wanted.clamp(1, ACK_BOARDS).max(self.min)
     }
 

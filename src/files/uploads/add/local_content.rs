@@ -27,8 +27,10 @@ impl FileService {
         };
         let mut upload = BlockUpload::from_here(self, planned).await?;
         match copy_dag(&*self.local.ipfs.block_reader(false)?, cid, uploaded, upload.sink()).await {
-            // Kubo takes codecs, hashes and sizes that we cannot read. The other holders fetch those.
-            Err(error) if matches!(error.kind(), Kind::Invalid | Kind::TooLarge) => {}
+            // Kubo takes codecs, hashes, sizes and depths that we cannot read. The other holders fetch those.
+            Err(error)
+                if self.local.ipfs.embedded().is_none()
+                    && matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt) => {}
             copied => copied?,
         }
         let (placed, pending) = upload.finish(cid).await?;

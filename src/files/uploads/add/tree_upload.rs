@@ -1,8 +1,10 @@
 //! An upload that goes into the file tree: each of its roots becomes a subtree.
 
 use super::listing::UploadItem;
+use super::merge_needs::MergeNeeds;
 use super::AddOptions;
 use crate::compat;
+use crate::subtree::own_copies;
 use crate::thumbnails::{may_need_thumbnail, MAX_QUEUED_UPLOADS};
 use crate::uploads::renewal::make_added;
 use crate::{entry_of, new_id, unmarked, FileService, Files, PlacedEntry, QuotaBudget, Subtree, WriteTarget};
@@ -11,9 +13,8 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_base::types::RenamedPath;
-use pinfold_peer::pins::options::PinOptions;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{EntryId, StoredCid};
+use pinfold_state::tree::{EntryId, Lookup as _, StoredCid};
 use pinfold_state::{mark_in, Pin};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub(super) struct TreeUpload {
     subtree: Subtree,
     /// The files below that root that may need thumbnails.
     pictures: Vec<EntryId>,
+    merge_needs: MergeNeeds,
 }
 
 /// An upload path relative to its root. With `wrap`, the empty path is the root.
@@ -72,6 +74,7 @@ impl TreeUpload {
             folders,
             subtree,
             pictures,
+            merge_needs: MergeNeeds::default(),
         })))
     }
 
@@ -92,6 +95,14 @@ impl TreeUpload {
         Ok(self.folders[path])
     }
 
+    fn note_merged_file(&mut self, path: &[u8], wrap: bool) -> Result<()> {
+        let own_name = || Name::new(&raw::text(path.split_str("/").next().filter(|_| !wrap)?)).ok();
+        let Some(name) = self.target.name.clone().or_else(own_name) else { return Ok(()) };
+        let Some(mut root) = self.files.tree.child(self.target.folder, &name.key)? else { return Ok(()) };
+        root.entry.copies = own_copies(&root).filter(|_| !self.has_copies);
+        self.merge_needs.note(&self.files.tree, &root, &raw::text(below_root(path, wrap)))
+    }
+
     /// Adds an item to the next root. A folder comes right after its contents.
     pub(super) async fn note(&mut self, item: &UploadItem, wrap: bool) -> Result<()> {
         let (above, name) = item.split();
@@ -100,6 +111,8 @@ impl TreeUpload {
         let mut entry = entry_of(&name, item.body.clone(), &item.dag, item.attributes)?;
         if item.is_folder() {
             entry.id = self.folders.remove(&item.path).unwrap_or(entry.id);
+        } else if self.target.merge {
+            self.note_merged_file(&item.path, wrap)?;
         }
         if item.is_root {
             (*self.subtree.top, self.subtree.keeper) = (entry, Some(StoredCid(item.dag.cid)));
@@ -120,10 +133,11 @@ impl TreeUpload {
     /// Commits the next root, whose blocks the holders of `pin` have.
     pub(super) async fn commit(
         &mut self,
-        service: &FileService,
+        service: &Arc<FileService>,
         mut pin: Pin,
-        options: &PinOptions,
+        add: &AddOptions,
     ) -> Result<PlacedEntry> {
+        let options = &add.pin;
         let mut subtree = std::mem::take(&mut self.subtree);
         let renamed = std::mem::take(&mut subtree.renamed);
         subtree.top.copies = self.has_copies.then(|| pin.factors());
@@ -154,8 +168,13 @@ impl TreeUpload {
             )
             .await?;
         }
+        let sent_again = std::mem::take(&mut self.merge_needs).meet(service, &mut pin, add).await?;
         ops.extend(self.files.claim_ops(&pin)?);
         let mut placed = self.files.insert_subtree(ops, subtree, &self.target, true).await?;
+        if let Some(pending) = sent_again {
+            placed.shortfall = pending.shortfall;
+            pending.done();
+        }
         self.pictures.extend(may_need_thumbnail(&placed.entry).then_some(placed.entry.id));
         service.thumbnails.queue_uploads(self.pictures.drain(..));
         // The pin's mark covers only this version of a folder, so mark the entry too, unless that would

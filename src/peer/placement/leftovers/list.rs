@@ -41,7 +41,7 @@ impl FormerCluster {
             return Ok(StateMachine::open(state.clone())?.is_removed(self.raft_id));
         }
         let covers =
-            |upto: Applied| self.last.is_some_and(|last| (upto.term, upto.index) >= (last.term, last.index));
+            |upto: Applied| self.last.is_some_and(|last| upto.term >= last.term && upto.index >= last.index);
         Ok(self.covered_by == Some(cluster_id)
             || recoveries(&**state)?.iter().any(|recovery| {
                 self.covered_by == Some(recovery.from)
