@@ -173,8 +173,11 @@ impl Rest {
             stat.info.cid = files.content(&node_path.node).await?.cid.to_string();
         }
         if switch(call, "copies")? && switch(call, "in-reach")? {
-            let awaited = files.awaited_copies(&node_path.node).await?;
-            stat.stored = awaited.slowest.map(|copies| (copies.there, copies.wanted));
+            let awaited = files.awaited_copies(&node_path.node, switch(call, "skip-lost")?).await?;
+            stat.stored = awaited
+                .slowest
+                .map(|copies| (copies.there, copies.wanted))
+                .or(awaited.has_lost.then_some((0, 0)));
             stat.out_of_reach = awaited.slowest.map(|copies| copies.out_of_reach).filter(|count| *count > 0);
             stat.has_lost = awaited.has_lost;
         }

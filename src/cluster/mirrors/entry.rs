@@ -47,9 +47,7 @@ pub(super) fn identity_at_source(entry: &Entry) -> Option<FileIdentity> {
 }
 
 impl IndexEntry {
-    pub fn of(depth: usize, entry: Entry) -> IndexEntry {
-        // A mirror keeps some entries whose identity changes, and has to pass that change on.
-        let identity = Some((entry.line as FileIdentity ^ identity_at_source(&entry).unwrap_or(0)).max(1));
+    pub fn of(depth: usize, entry: Entry, identity: Option<FileIdentity>) -> IndexEntry {
         let (kind, size) = match entry.body {
             EntryKind::Folder(folder) => (IndexKind::Folder(folder.form), 0),
             EntryKind::Symlink(target) => (IndexKind::Symlink(target), entry.size),
@@ -123,7 +121,8 @@ mod tests {
     fn releases_with_and_without_identities_read_each_other() {
         for version in [0, 1] {
             let content = Some(ContentRef { cid: StoredCid(cid_of(version, DAG_PB, b"")), dag_size: 300 });
-            let entry = IndexEntry::of(1, Entry { content, ..Entry::new(77, "log", EntryKind::File, 5) });
+            let entry =
+                IndexEntry::of(1, Entry { content, ..Entry::new(77, "log", EntryKind::File, 5) }, Some(77));
             let old = (1_usize, "log", IndexKind::File, content, 0_u64, Some(5_i64), None::<u32>);
             let mut page = Vec::new();
             entry.encode(&mut page).unwrap();

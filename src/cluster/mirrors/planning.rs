@@ -157,10 +157,7 @@ impl<'a> Planner<'a> {
             (key, old)
         };
         let is_same = |old: &Node| match (&new.kind, &old.body) {
-            // Replacing a folder rewrites all below it, which is worthwhile only if it is shared.
-            (IndexKind::Folder(_), EntryKind::Folder(_)) => {
-                new.depth == 0 || !(new.differs_from(old) && self.shared.contains(&old.id))
-            }
+            (IndexKind::Folder(_), EntryKind::Folder(_)) => true,
             (IndexKind::File, EntryKind::File) | (IndexKind::Symlink(_), EntryKind::Symlink(_)) => {
                 new.content.map(|content| content.cid.0) == old.cid()
             }
@@ -207,6 +204,9 @@ impl<'a> Planner<'a> {
             self.add_step(PlanAction::SetAttributes, old.key.clone(), attributes, pin).await?;
         }
         if old.is_folder() {
+            if new.depth > 0 && new.differs_from(&old) && self.shared.contains(&old.id) {
+                self.service.stop_sharing(old.id).await?;
+            }
             self.open(old.id, &new.name, true);
         }
         Ok(())

@@ -22,9 +22,9 @@ pub(super) struct MissingEntries {
 }
 
 impl MirrorService {
-    /// A mirror's offers were made for the content of its present source, so a new name needs an admin's consent.
+    /// A mirror's offers were made for the content of its present source, so other content needs an admin's consent.
     #[boxed]
-    pub(super) async fn pause_offers_in(&self, mirror: EntryId) -> Result<()> {
+    pub(super) async fn pause_offers_in(&self, changed: EntryId) -> Result<()> {
         let tree = self.local.tree();
         let pause = |source: &mut Source| {
             if !self.is_paused(source) {
@@ -33,7 +33,7 @@ impl MirrorService {
             Ok(Vec::new())
         };
         for (folder, source) in tree.mirroring()?.offers {
-            if tree.path_to(folder)?.is_some_and(|path| path.top().is_some_and(|top| top.id == mirror)) {
+            if tree.path_to(folder)?.is_some_and(|path| path.nodes().any(|above| above.id == changed)) {
                 self.change_source_record(source, &pause).await?;
             }
         }

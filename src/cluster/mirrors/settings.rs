@@ -15,6 +15,7 @@ use pinfold_peer::principal::Principal;
 use pinfold_public::ipns;
 use pinfold_public::names::canonical;
 use pinfold_state::public::PublicChange;
+use pinfold_state::roster::RosterChange;
 use pinfold_state::tree::mirrors::{
     too_many, Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStep, MAX_ROWS,
 };
@@ -144,6 +145,22 @@ impl MirrorService {
     async fn stop_passing_on(&self, by: &Principal, folder: EntryId) -> Result<()> {
         self.pause_offers_in(folder).await?;
         self.files.view(by.clone()).end_following_links(folder).await
+    }
+
+    /// Ends all that shares a subfolder, before it gets the files of another folder that has taken its name.
+    #[boxed]
+    pub(super) async fn stop_sharing(&self, folder: EntryId) -> Result<()> {
+        let (by, roster) = (Principal::board(), self.local.accounts().roster()?);
+        self.stop_passing_on(&by, folder).await?;
+        self.network.change_publicity(PublicChange::MarkEntry(folder, false)).await?;
+        for (key, grant) in &roster.rights.grants {
+            if grant.scope.is_some_and(|scope| scope.folder == folder) {
+                self.secrets.change_roster(RosterChange::RemoveToken { key: key.clone() }).await?;
+            }
+        }
+        self.audit(&by, "ended the sharing, after a replacement at its source, of", &self.folder(folder)?)
+            .await;
+        Ok(())
     }
 
     #[boxed]

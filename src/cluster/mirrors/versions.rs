@@ -1,6 +1,6 @@
 //! Makes the versions of a source. Nothing is signed before its number and its CID are committed.
 
-use super::entry::IndexEntry;
+use super::entry::{identity_at_source, FileIdentity, IndexEntry};
 use super::folders::{self, NoSink};
 use super::index::{Index, IndexWriter};
 use super::offers::not_offered;
@@ -149,11 +149,16 @@ async fn write_index(
     let path = snapshot.path_to(folder)?.filter(|path| path.area() == ROOT).ok_or_else(not_offered)?;
     let (mut missing, mut writer) =
         (MissingEntries::below(service, &snapshot, &path).await?, IndexWriter::default());
-    // An older board would write the same folder without them, and so make another version.
-    let has_identities = snapshot.speaks(SOURCE_IDENTITIES)?;
+    let top = path.top().unwrap_or(&path.node);
+    let is_passed_on = identity_at_source(top).is_some();
+    // An older board would write the folder without identities, and a mirror's change once it learns its source's.
+    let has_identities =
+        snapshot.speaks(SOURCE_IDENTITIES)? && (is_passed_on || snapshot.mirror(top.id)?.is_none());
     let described = |depth, node: Node| {
-        let entry = IndexEntry::of(depth, *node.entry);
-        IndexEntry { identity: entry.identity.filter(|_| has_identities), ..entry }
+        // A mirror keeps some entries whose identity changes, and has to pass that change on.
+        let at_source = identity_at_source(&node).filter(|_| is_passed_on).unwrap_or(0);
+        let identity = (node.line as FileIdentity ^ at_source).max(1);
+        IndexEntry::of(depth, *node.entry, has_identities.then_some(identity))
     };
     writer.push(&described(0, path.node), sink).await?;
     let mut below = runtime::unblocked(snapshot.walk(folder));

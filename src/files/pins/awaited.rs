@@ -19,19 +19,22 @@ pub struct CopiesInReach {
     pub out_of_reach: u16,
 }
 
+const NO_COPY: CopiesInReach = CopiesInReach { there: 0, wanted: 1, out_of_reach: 0 };
+
 #[derive(Default)]
 pub struct AwaitedCopies {
-    /// Of the pin that is furthest behind; `None` if there is no pin that any board has.
+    /// Of the pin that is furthest behind; `None` if there is none to wait for.
     pub slowest: Option<CopiesInReach>,
-    /// Waiting does not help some files, which `slowest` leaves out.
+    /// No board in reach has some of the files.
     pub has_lost: bool,
+    skips_lost: bool,
 }
 
 impl AwaitedCopies {
     fn note(&mut self, summary: ReplicaSummary) {
-        if summary.steady_status() == RequestStatus::Failed && summary.copies == 0 && summary.silent == 0 {
-            self.has_lost = true;
-            return;
+        let is_stuck = summary.steady_status() == RequestStatus::Failed || summary.silent >= summary.wanted;
+        if summary.copies == 0 && is_stuck {
+            return self.note_lost();
         }
         let wanted = summary.wanted.saturating_sub(summary.silent).max(summary.wanted.min(1));
         self.note_copies(CopiesInReach {
@@ -39,6 +42,13 @@ impl AwaitedCopies {
             wanted,
             out_of_reach: summary.wanted - wanted,
         });
+    }
+
+    fn note_lost(&mut self) {
+        self.has_lost = true;
+        if !self.skips_lost {
+            self.note_copies(NO_COPY);
+        }
     }
 
     fn note_copies(&mut self, copies: CopiesInReach) {
@@ -49,13 +59,15 @@ impl AwaitedCopies {
 
 impl Files {
     #[boxed]
-    pub async fn awaited_copies(&self, top: &Node) -> Result<AwaitedCopies> {
+    pub async fn awaited_copies(&self, top: &Node, skips_lost: bool) -> Result<AwaitedCopies> {
         let (mut awaited, mut pins, mut few) =
-            (AwaitedCopies::default(), FingerprintSet::default(), Vec::new());
+            (AwaitedCopies { skips_lost, ..AwaitedCopies::default() }, FingerprintSet::default(), Vec::new());
         let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
         let mut last_keeper = None;
         while let Some(node) = nodes.try_next().await? {
-            awaited.has_lost |= node.keeper.is_none() && !node.is_folder() && needs_pin(&node);
+            if node.keeper.is_none() && !node.is_folder() && needs_pin(&node) {
+                awaited.note_lost();
+            }
             let Some(keeper) = node.keeper.filter(|keeper| last_keeper.replace(*keeper) != Some(*keeper))
             else {
                 continue;
@@ -82,7 +94,7 @@ impl Files {
         }
         if found < pins.count() {
             // Other pins have taken over meanwhile, and the next poll finds those.
-            awaited.note_copies(CopiesInReach { there: 0, wanted: 1, out_of_reach: 0 });
+            awaited.note_copies(NO_COPY);
         }
         Ok(awaited)
     }

@@ -104,7 +104,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     }
     // A merge uploads only what differs, but the rest may lack copies too.
     for path in paths.iter().filter(|_| waiting.wait && (args.merge || uploaded.is_none())) {
-        wait::until_stored(ctl.client, &tree_path(path)?, &waiting, limit)?;
+        wait::until_stored(ctl.client, &tree_path(path)?, args.merge, &waiting, limit)?;
     }
     let Some(cid) = uploaded.filter(|_| !args.no_pin && (waiting.wait || args.expire_in.is_some())) else {
         return Ok(());
@@ -115,7 +115,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         Err(Failure::Api(refusal)) if args.merge && refusal.code == 404 => return Ok(()),
         // Members and tokens for a folder see files, but no pins.
         Err(Failure::Api(refusal)) if waiting.wait && refusal.code == 403 => match merged {
-            Some(path) => return wait::until_stored(ctl.client, &tree_path(&path)?, &waiting, limit),
+            Some(path) => {
+                return wait::until_stored(ctl.client, &tree_path(&path)?, args.merge, &waiting, limit)
+            }
             None => return Err(Failure::Api(refusal)),
         },
         Err(failure) if waiting.wait => return Err(failure),

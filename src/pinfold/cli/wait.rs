@@ -117,6 +117,7 @@ pub fn until(
 pub fn until_stored(
     client: &Client,
     path: &TreePath,
+    skips_lost: bool,
     waiting: &WaitOptions,
     timeout: Option<Duration>,
 ) -> Outcome {
@@ -124,15 +125,18 @@ pub fn until_stored(
     let (progress, mut has_warned) = (Progress::start("pinning", Unit::Peers, 0), false);
     loop {
         let asked = Instant::now();
-        let (stat, _): (FileStat, _) =
-            client.ask(&Method::GET, &format!("{}?format=stat&copies=true&in-reach=true", address(path)))?;
+        let (stat, _): (FileStat, _) = client.ask(
+            &Method::GET,
+            &format!("{}?format=stat&copies=true&in-reach=true&skip-lost={skips_lost}", address(path)),
+        )?;
         // An older board does not report copies, so its acknowledgement of the upload has to do.
         let Some((there, of)) = stat.stored else { return Ok(()) };
         progress.set_total(of.into());
         progress.counter().set(there.into());
         if stat.has_lost && !std::mem::replace(&mut has_warned, true) {
             let list = here("`pinfold ls --lost` lists them");
-            progress.print(|| eprintln!("no board has some files of \"{}\": {list}", shown(&stat.path)));
+            progress
+                .print(|| eprintln!("no board in reach has some files of \"{}\": {list}", shown(&stat.path)));
         }
         if (1..=there.into()).contains(&waiting.limit) {
             return Ok(());

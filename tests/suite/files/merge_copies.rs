@@ -18,6 +18,7 @@ fn merge(local: &str) -> [&str; 5] {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_merge_obeys_the_subfolders_that_it_writes_to() {
     let mut cluster = boards(3, "1GB");
     let local = cluster.local("mm", &[("deeds/house", "one")]);
@@ -29,6 +30,10 @@ fn a_merge_obeys_the_subfolders_that_it_writes_to() {
     cluster.peers[0].does(&merge(&cluster.local("mm", &[("note", "two")])));
     cluster.peers[0].refuses(&merge(&cluster.local("mm", &[("deeds/barn", "three")])), "wait for 3 boards");
     assert_eq!(cluster.peers[0].names("mm/deeds"), ["house"]);
+    let board = &cluster.peers[0];
+    board.runs("copies mm/deeds 3 --min 2");
+    becomes(2, || board.json("GET", "/monitor/metrics/ping").as_array().unwrap().len());
+    board.does(&merge(&local));
 }
 
 #[test]

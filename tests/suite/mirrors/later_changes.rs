@@ -228,9 +228,13 @@ fn another_folder_under_an_old_name_does_not_get_its_link() {
     harbour.put("Charts/open/news", "two");
     sites.trip();
     assert_eq!(status("news"), 200);
+    boat.runs("public Charts/open; keep Charts/open 365d; token add reader --folder=Charts/open --read-only");
     harbour.runs("mv Charts/open Charts/old; mv Charts/crew Charts/open");
     sites.trip();
     assert_eq!(status("wages"), 404);
+    let folder = boat.json("GET", "/files/Charts/open?format=stat");
+    assert!(folder["public"] != true && folder["keep"] == 365 * 86_400, "{folder}");
+    assert!(!boat.does(&["token", "ls"]).contains("reader"));
     sites.assert_equal();
 }
 

@@ -42,7 +42,10 @@ impl MergeNeeds {
         pin: &mut Pin,
         add: &AddOptions,
     ) -> Result<Option<PendingCommit>> {
-        let factors = self.copies.map_or(pin.factors(), |copies| copies.highest(pin.factors()));
+        let mut factors = self.copies.map_or(pin.factors(), |copies| copies.highest(pin.factors()));
+        // The leader's review asks for the remaining copies when their boards are back.
+        let in_reach = i32::try_from(service.metrics.candidates().len()).unwrap_or(i32::MAX);
+        factors.0 = factors.0.min(in_reach.max(pin.replication_min));
         let min_boards = self.min_boards.max(add.pin.min_boards);
         if (factors, min_boards) == (pin.factors(), add.pin.min_boards) {
             return Ok(None);
@@ -63,7 +66,7 @@ impl MergeNeeds {
             let (placed, pending) = upload.finish(pin.cid).await?;
             (placed.allocations, Some(pending))
         } else {
-            // Without enough boards, the leader's review raises the copies later.
+            // The upload is safe enough without them.
             let Ok((_, allocations)) = service.holders(&options, false).await else { return Ok(None) };
             (allocations, None)
         };
