@@ -112,7 +112,7 @@ pub struct FileStat {
     /// With `in-reach=true`, how many wanted copies `stored` leaves out, because their boards do not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub out_of_reach: Option<u16>,
-    /// With `in-reach=true`, whether some files have no copy left. `stored` is then about the others, if any.
+    /// With `in-reach=true`, whether some files have no copy on the boards that answer.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub has_lost: bool,
     /// Messages about the side effects of a change of settings.

@@ -215,7 +215,6 @@ impl<'a> Planner<'a> {
     #[boxed]
     async fn put(&mut self, new: &IndexEntry, key: Vec<u8>, old: Option<Node>) -> Result<()> {
         let (mut entry, mut pin) = (self.outline(new)?, None);
-        entry.copies = old.as_ref().and_then(|old| old.copies);
         if !new.is_folder() {
             let Some(file) = new.file() else { return self.skip(new, UNAVAILABLE) };
             let (state, dag_size) = self.surveyor.check_file(file).await?;
@@ -228,7 +227,7 @@ impl<'a> Planner<'a> {
                 (Some(ContentRef { dag_size, ..*file }), pin.as_ref().map(|_| file.cid), new.size);
             if let Some(old) = old.filter(|old| !old.is_folder()) {
                 if self.continues(new, &file.cid.0, &old)? {
-                    entry.line = old.line;
+                    (entry.line, entry.copies) = (old.line, old.copies);
                 }
             }
             let is_kept = pin.is_some() || car::stored_links(vec![file.cid.0]).is_empty();
@@ -248,7 +247,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Whether a file is a new version of `old`, and so gets its links and its mark. Its content must not have been
+    /// Whether a file is a new version of `old`, and so gets its links, mark and copies. Its content must not have been
     /// moved or copied there from another of the mirror's files.
     fn continues(&self, new: &IndexEntry, content: &Cid, old: &Node) -> Result<bool> {
         if new.differs_from(old) {

@@ -158,8 +158,7 @@ impl MirrorService {
                 self.secrets.change_roster(RosterChange::RemoveToken { key: key.clone() }).await?;
             }
         }
-        self.audit(&by, "ended the sharing, after a replacement at its source, of", &self.folder(folder)?)
-            .await;
+        self.audit(&by, "ended all sharing because the source has replaced", &self.folder(folder)?).await;
         Ok(())
     }
 

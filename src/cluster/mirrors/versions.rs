@@ -151,7 +151,8 @@ async fn write_index(
         (MissingEntries::below(service, &snapshot, &path).await?, IndexWriter::default());
     let top = path.top().unwrap_or(&path.node);
     let is_passed_on = identity_at_source(top).is_some();
-    // An older board would write the folder without identities, and a mirror's change once it learns its source's.
+    // An older board would write the same folder without identities. Those of a mirror are stable only once it
+    // knows its source's.
     let has_identities =
         snapshot.speaks(SOURCE_IDENTITIES)? && (is_passed_on || snapshot.mirror(top.id)?.is_none());
     let described = |depth, node: Node| {

@@ -8,6 +8,7 @@
 //! | `bulk` | lists of pins and files |
 //! | `expiry` | ending the claims that have expired |
 //! | `copies` | how many copies files have |
+//! | `awaited` | the copies that `add --wait` waits for |
 //! | `review` | the leader makes pins match what their entries need |
 //! | `claim_check` | the leader verifies that a pin covers every entry |
 //! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |

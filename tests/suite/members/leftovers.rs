@@ -304,11 +304,11 @@ fn put_back_after(home: &mut Peer, names: &[&str]) {
     home.wait_voters(1);
     home.stop();
     let (data, image) = (home.folder.join("raft"), home.folder.join("image"));
-    assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().expect("cp").success());
     home.start(&["daemon"]);
     names.iter().for_each(|name| drop(store(home, name, 2)));
     home.stop();
-    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&image, &data)).unwrap();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&image, &data)).expect("put back");
 }
 
 #[test]

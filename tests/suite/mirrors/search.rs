@@ -55,11 +55,15 @@ fn check_links(board: &Peer, folder: &str, links: &mut BTreeMap<String, String>)
     if notice.status == 404 {
         return;
     }
-    let present = notice.text().lines().next().unwrap().to_owned();
+    let present = notice.text().lines().next().expect("a line").to_owned();
     let share = || board.json("POST", &format!("/links?file={folder}/notice&follow=true"));
-    links.entry(present.clone()).or_insert_with(|| share()["path"].as_str().unwrap().to_owned());
+    links.entry(present.clone()).or_insert_with(|| share()["path"].as_str().expect("a path").to_owned());
     for (file, link) in links {
-        assert_eq!(board.request("GET", link).unwrap().0 == 200, *file == present, "{folder}: {file}");
+        assert_eq!(
+            board.request("GET", link).expect("an answer").0 == 200,
+            *file == present,
+            "{folder}: {file}"
+        );
     }
 }
 

@@ -60,8 +60,8 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
 }
 
 fn content_of(board: &Peer, path: &str) -> Option<String> {
-    let (_, stat) = board.request("GET", &format!("/files/{path}?format=stat")).unwrap();
-    Some(serde_json::from_str::<serde_json::Value>(&stat).unwrap()["cid"].as_str()?.to_owned())
+    let (_, stat) = board.request("GET", &format!("/files/{path}?format=stat")).expect("an answer");
+    Some(serde_json::from_str::<serde_json::Value>(&stat).expect("JSON")["cid"].as_str()?.to_owned())
 }
 
 /// Uploads a new version of these files of the folder.
