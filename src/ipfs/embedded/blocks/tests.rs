@@ -449,23 +449,33 @@ fn many_writers_and_readers_agree() {
 }
 
 /// A tiny mounted file system. Mounting fails if the test lacks permission.
-struct Tiny(tempfile::TempDir);
+struct Tiny {
+    folder: tempfile::TempDir,
+    _turn: parking_lot::MutexGuard<'static, ()>,
+}
 
 impl Tiny {
+    /// These tests take turns. Until a child such as `mount` has started, it shares the open files of all tests, and
+    /// deleting one of those frees no space.
+    fn unmounted() -> Tiny {
+        static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        Tiny { folder: tempfile::tempdir().unwrap(), _turn: TURN.lock() }
+    }
+
     fn mount(size: &str) -> Option<Tiny> {
-        let folder = tempfile::tempdir().unwrap();
+        let tiny = Tiny::unmounted();
         let mount = std::process::Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])
-            .arg(folder.path())
+            .arg(tiny.folder.path())
             .output()
             .ok()?;
-        mount.status.success().then_some(Tiny(folder))
+        mount.status.success().then_some(tiny)
     }
 }
 
 impl Drop for Tiny {
     fn drop(&mut self) {
-        let _ = std::process::Command::new("umount").arg("-l").arg(self.0.path()).output();
+        let _ = std::process::Command::new("umount").arg("-l").arg(self.folder.path()).output();
     }
 }
 
@@ -474,7 +484,7 @@ fn a_full_disk_refuses_whole_puts_and_keeps_what_it_has() {
     let Some(tiny) = Tiny::mount("2m") else {
         return testkit::skip("no permission to mount a small file system");
     };
-    let folder = tiny.0.path().join("blocks");
+    let folder = tiny.folder.path().join("blocks");
     let store = BlockStore::open(config(&folder)).unwrap();
     let mut stored = Vec::new();
     let mut refused = 0;
@@ -501,7 +511,7 @@ fn a_full_disk_refuses_whole_puts_and_keeps_what_it_has() {
             assert_eq!(error.kind(), Kind::Full, "{error}");
             let grow = std::process::Command::new("mount")
                 .args(["-o", "remount,size=8m"])
-                .arg(tiny.0.path())
+                .arg(tiny.folder.path())
                 .status();
             assert!(grow.unwrap().success());
             BlockStore::open(config(&folder)).unwrap()
@@ -550,9 +560,9 @@ fn a_compaction_without_room_for_copies_frees_what_is_dead() {
     let Some(tiny) = Tiny::mount("16m") else {
         return testkit::skip("no permission to mount a small file system");
     };
-    let config = || StoreConfig { segment_size: 4 << 20, ..config(&tiny.0.path().join("blocks")) };
+    let config = || StoreConfig { segment_size: 4 << 20, ..config(&tiny.folder.path().join("blocks")) };
     let free = || {
-        let stat = rustix::fs::statvfs(tiny.0.path()).unwrap();
+        let stat = rustix::fs::statvfs(tiny.folder.path()).unwrap();
         stat.f_bavail * stat.f_frsize
     };
     let store = BlockStore::open(config()).unwrap();
@@ -561,8 +571,11 @@ fn a_compaction_without_room_for_copies_frees_what_is_dead() {
     // Two of five stay, in every file.
     let (kept, dead): (Vec<_>, Vec<_>) = blocks.into_iter().partition(|(_, data)| data[0] % 5 < 2);
     block_on(store.remove(dead.iter().map(|(cid, _)| *cid.hash()).collect())).unwrap();
-    std::fs::write(tiny.0.path().join("others"), vec![1; usize::try_from(free()).unwrap() - (256 << 10)])
-        .unwrap();
+    std::fs::write(
+        tiny.folder.path().join("others"),
+        vec![1; usize::try_from(free()).unwrap() - (256 << 10)],
+    )
+    .unwrap();
     let (used, before) = (store.usage().bytes, free());
     assert_eq!(block_on(store.compact()).unwrap(), 0, "all of it is given back");
     let gone = 78 * 96_000;

@@ -83,9 +83,9 @@ fn a_full_disk_is_emptied_with_the_old_index_and_then_migrated() {
     let Some(tiny) = Tiny::mount("40m") else {
         return testkit::skip("no permission to mount a small file system");
     };
-    let folder = tiny.0.path().join("blocks");
+    let folder = tiny.folder.path().join("blocks");
     let blocks = legacy_store(&folder, 300, 10_000);
-    assert!(std::fs::write(tiny.0.path().join("others"), vec![1; 40 << 20]).is_err());
+    assert!(std::fs::write(tiny.folder.path().join("others"), vec![1; 40 << 20]).is_err());
     let store = BlockStore::open(config(&folder)).unwrap();
     assert_eq!(block_on(store.migrate()).unwrap_err().kind(), Kind::Full);
     let (kept, dead): (Vec<_>, Vec<_>) = blocks.into_iter().partition(|(_, data)| data[0] % 3 == 0);

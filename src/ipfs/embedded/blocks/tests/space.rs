@@ -25,7 +25,7 @@ fn delete_scattered_blocks(disk: &Path, storage_max: Option<u64>) -> (bool, bool
 #[test]
 fn deleting_one_file_in_32_frees_its_space() {
     match Tiny::mount("100m") {
-        Some(disk) => assert_eq!(delete_scattered_blocks(disk.0.path(), None), (true, false)),
+        Some(disk) => assert_eq!(delete_scattered_blocks(disk.folder.path(), None), (true, false)),
         None => testkit::skip("no permission to mount a small file system"),
     }
 }
@@ -39,13 +39,13 @@ fn deleting_one_file_in_32_frees_its_space_on_ext4_and_xfs_and_on_btrfs_if_that_
         ("btrfs", Some(36 << 20), (true, true)),
         ("btrfs", None, (false, false)),
     ] {
-        let (image, disk) = (tempfile::NamedTempFile::new().unwrap(), Tiny(tempfile::tempdir().unwrap()));
+        let (image, disk) = (tempfile::NamedTempFile::new().unwrap(), Tiny::unmounted());
         image.as_file().set_len(1 << 30).unwrap();
         let runs = |command: &mut Command| command.output().is_ok_and(|output| output.status.success());
         if runs(Command::new(format!("mkfs.{kind}")).arg(image.path()))
-            && runs(Command::new("mount").args(["-o", "loop"]).args([image.path(), disk.0.path()]))
+            && runs(Command::new("mount").args(["-o", "loop"]).args([image.path(), disk.folder.path()]))
         {
-            assert_eq!(delete_scattered_blocks(disk.0.path(), storage_max), expected, "{kind}");
+            assert_eq!(delete_scattered_blocks(disk.folder.path(), storage_max), expected, "{kind}");
         } else {
             testkit::skip(&format!("cannot mount {kind}"));
         }
