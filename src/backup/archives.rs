@@ -58,7 +58,7 @@ use std::fs;
 use std::path::Path;
 
 /// Where the archives are, beside the lists.
-pub(super) const FOLDER: &str = "content";
+pub(super) const FOLDER: &str = pinfold_state::transfer::BackupRotation::CONTENT_FOLDER;
 
 /// The name of a file with blocks of one pin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

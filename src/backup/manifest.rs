@@ -23,7 +23,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
 use std::path::Path;
 
-const PREFIX: &str = "manifest-";
+const PREFIX: &str = BackupRotation::MANIFEST_PREFIX;
 /// The list of a folder's first backup has this prefix and its cluster's id while its content is copied,
 /// which can take a day.
 pub const UNFINISHED: &str = "unfinished-";

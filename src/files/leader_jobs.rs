@@ -72,7 +72,7 @@ impl LeaderJob {
 
 /// Runs a job again and again while this peer leads.
 struct LeaderWorker {
-    files: Files,
+    service: Arc<FileService>,
     job: LeaderJob,
     pause: Duration,
     is_failing: bool,
@@ -91,12 +91,7 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
         (LeaderJob::MakeRoom(ages, SpacePressure::new()), interval.min(SPACE_CHECK_INTERVAL)),
         (LeaderJob::DropAbandoned(Vec::new()), ABANDONED_AFTER),
     ];
-    let upkeep = |(job, pause)| LeaderWorker {
-        files: Files { is_background: true, ..service.view(Principal::board()) },
-        job,
-        pause,
-        is_failing: false,
-    };
+    let upkeep = |(job, pause)| LeaderWorker { service: service.clone(), job, pause, is_failing: false };
     jobs.into_iter().map(|job| service.local.workers.start(upkeep(job))).collect()
 }
 
@@ -114,13 +109,13 @@ impl Worker for LeaderWorker {
     }
 
     async fn work(&mut self) -> Result<()> {
-        let local = &self.files.service.local;
+        let local = &self.service.local;
         if !local.leads() || !local.has_tree() || local.is_witness() {
             return Ok(());
         }
-        let done = self.job.run(&self.files).await;
-        // The next round must see the moves that are made until then.
-        self.files.moves = Arc::default();
+        // A view caches the moves and the boards' settings, so each round needs its own.
+        let files = Files { is_background: true, ..self.service.view(Principal::board()) };
+        let done = self.job.run(&files).await;
         let was_failing = std::mem::replace(&mut self.is_failing, done.is_err());
         done.inspect_err(|error| {
             if !was_failing {

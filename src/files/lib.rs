@@ -43,7 +43,7 @@ pub mod uploads;
 
 pub(crate) use dag::{entry_of, folder_body};
 pub use import::{
-    mark_id, offer_id, Adoption, ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry,
+    mark_id, offer_id, token_id, Adoption, ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry,
     SavedFingerprints, TreeReport, TreeRules, RESTORE_KEPT_FOR,
 };
 pub use links::to_files::LinkOptions;
@@ -96,7 +96,7 @@ pub struct Files {
     principal: Arc<Principal>,
     /// Read when it is first needed.
     moves: Arc<OnceLock<Result<MoveHistory>>>,
-    default_retention: OnceLock<(std::time::Duration, u32)>,
+    default_retention: OnceLock<pinfold_peer::metrics::DefaultRetention>,
     /// A common timestamp for all changes, so that they count as one.
     fixed_time: Option<i64>,
     /// Whether one of the leader's jobs is acting, and not a request.

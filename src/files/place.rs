@@ -7,6 +7,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{is_clutter, Name, TreePath};
 use pinfold_base::types::{FolderAccess, RenamedPath, Shortfall};
+use pinfold_state::tree::mirrors::SOURCE_IDENTITY;
 use pinfold_state::tree::{
     opens_wider, returning_access, AddedClaim, Claim, Entry, EntryId, EntrySetting, ExpectedEntry, Lookup,
     Node, NodePath, Op, OpBatch, ReplicationFactors, Viewer, ROOT,
@@ -422,9 +423,8 @@ fn choose_name(
         holder = tree.child(target.folder, &name.key)?.filter(|node| node.id != entry.id);
         match (&holder, beside) {
             _ if target.taken != OnConflict::KeepBoth => Ok(true),
-            (Some(node), _) => Ok(repeats(node)),
-            (None, Some(beside)) if name != wanted => Ok(tree.child(beside, &name.key)?.is_none()),
-            (None, _) => Ok(true),
+            (_, Some(beside)) if name != wanted && tree.child(beside, &name.key)?.is_some() => Ok(false),
+            (holder, _) => Ok(holder.as_ref().is_none_or(&repeats)),
         }
     })?;
     Ok((name, holder))
@@ -447,6 +447,11 @@ pub(super) fn inherit(entry: &mut Entry, old: &Node, incoming: &IncomingEntry) -
     let mut settings =
         Vec::from_iter(copies.filter(|_| entry.copies.is_none()).map(|own| EntrySetting::Copies(Some(own))));
     settings.extend(old.terms.min_boards.map(|count| EntrySetting::MinBoards(Some(count))));
+    // The files of a detached mirror go on under their identities at its source.
+    let identity = old.properties.get(SOURCE_IDENTITY);
+    if !entry.is_folder() && identity != entry.properties.get(SOURCE_IDENTITY) {
+        settings.push(EntrySetting::Property(SOURCE_IDENTITY.to_owned(), identity.cloned()));
+    }
     if let Some(folder) = old.as_folder().filter(|_| entry.is_folder()) {
         settings.extend(old.terms.keep.map(|keep| EntrySetting::Keep(Some(keep))));
         settings.extend(folder.access.clone().map(|access| EntrySetting::Access(Some(access))));

@@ -229,7 +229,7 @@ mod tests {
         second.set_len(free / 2).expect("a sparse file");
         let lists = lists_after_stop();
         assert_eq!(lists, [3, 4].map(|number| dir.join(BackupRotation::name_of(number))));
-        std::fs::write(dir.join("pinset-000004.json"), "{}").expect("a manifest");
+        std::fs::write(dir.join("manifest-000004.json"), "{}").expect("a manifest");
         assert_eq!(lists_after_stop(), lists);
         assert!(dir.join(BESIDE_BACKUPS).join(BackupRotation::name_of(1)).exists());
     }

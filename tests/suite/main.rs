@@ -148,7 +148,7 @@ mod members {
 }
 
 mod pins {
-    mod acknowledgements;
+    pub(crate) mod acknowledgements;
     mod bulk_import;
     pub(crate) mod dead_pins;
     mod events;

@@ -25,7 +25,7 @@ use futures::stream::StreamExt;
 use hyper::header::{self as names, HeaderMap, HeaderValue};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::input::{percent, raw};
+use pinfold_base::input::{content::ContentPath, percent, raw};
 use pinfold_files::{Files, PictureOwner};
 use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
@@ -76,10 +76,12 @@ impl Gateway {
             if self.is_public { Some(self.cluster.network().public_blocks(&root).await?) } else { None };
         let ipfs = match public {
             Some(_) => None,
-            None => match files.ipfs_for(&[root.to_string()]).await {
-                Err(error) if error.kind() == Kind::Forbidden && files.principal().is_anonymous() => None,
-                allowed => Some(allowed?),
-            },
+            None => {
+                match files.ipfs_at(&ContentPath { names: request.path.names.clone(), ..root.into() }).await {
+                    Err(error) if error.kind() == Kind::Forbidden && files.principal().is_anonymous() => None,
+                    allowed => Some(allowed?),
+                }
+            }
         };
         let reader = |fetch| match (&public, &ipfs) {
             (Some(public), _) => Ok(public.clone()),

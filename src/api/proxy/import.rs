@@ -13,6 +13,7 @@ use super::put::{with_option, JsonLines};
 use super::{responses, Proxy, ProxyBackend, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
+use crate::rest::add::WarningHeaders;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, Stream, StreamExt};
@@ -20,7 +21,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::PinMode;
+use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_files::PinView;
 use pinfold_ipfs::car;
 use serde_json::Value;
@@ -64,18 +65,20 @@ impl Proxy {
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
+        let warnings = WarningHeaders::default();
         let import = DagImport {
             upstream: Some((JsonLines::of(response.into_body()), roots)),
             roots: Vec::new(),
             daemon_lines: Vec::new(),
             kubo: kubo.clone(),
             pins,
+            warnings: warnings.clone(),
             _gc_guard: gc_guard,
         };
         let lines = stream::try_unfold(import, |mut import| async move {
             Ok::<_, Error>(import.next().await?.map(|line| (line, import)))
         });
-        Ok(responses::streamed(ndjson(lines.boxed(), OnSuccess::NoTrailer).await?))
+        Ok(warnings.mark(responses::streamed(ndjson(lines.boxed(), OnSuccess::NoTrailer).await?)))
     }
 }
 
@@ -87,6 +90,7 @@ struct DagImport {
     daemon_lines: Vec<Value>,
     kubo: Arc<Upstream>,
     pins: PinView,
+    warnings: WarningHeaders,
     /// Holds off garbage collection until the roots are pinned.
     _gc_guard: RwLockReadGuardArc<()>,
 }
@@ -104,7 +108,7 @@ impl DagImport {
             self.daemon_lines.reverse();
         }
         if let Some(root) = self.roots.pop() {
-            let pinned = pin(&self.kubo, &self.pins, &root).await;
+            let pinned = pin(&self.kubo, &self.pins, &root).await.map(|short| self.warnings.note(short));
             let line = serde_json::to_value(Line::Root(Root::new(&root, pinned)));
             return line.map(Some).map_err(|e| Error::internal(format!("cannot report a root: {e}")));
         }
@@ -113,7 +117,7 @@ impl DagImport {
 }
 
 /// Pins a root in the cluster, if the daemon has all of it.
-async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<()> {
+async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<Option<Shortfall>> {
     let response = kubo.post(format!("/api/v0/dag/stat?arg={root}&progress=false&offline=true")).await?;
     let whole = response.status() == StatusCode::OK;
     let mut lines = JsonLines::of(response.into_body());
@@ -122,7 +126,7 @@ async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<()> {
             return Err(Error::ipfs(upstream["Message"].as_str().unwrap_or("some blocks are missing")));
         }
     }
-    pins.pin_local_content(*root, PinMode::Recursive).await.map(drop)
+    pins.pin_local_content(*root, PinMode::Recursive).await
 }
 
 /// The roots that the archives of a form name, each once.

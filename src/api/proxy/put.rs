@@ -6,6 +6,7 @@
 use super::{responses, Proxy, ProxyBackend, ProxyCall};
 use crate::http::stream::{ndjson, written, OnSuccess};
 use crate::http::{Response, ResponseBody};
+use crate::rest::add::WarningHeaders;
 use bytes::{Buf, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
@@ -42,13 +43,14 @@ impl Proxy {
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
-        let lines = pinned(pins, gc_guard, response.into_body());
+        let warnings = WarningHeaders::default();
+        let lines = pinned(pins, warnings.clone(), gc_guard, response.into_body());
         if text_option.is_some() {
             let mut response = responses::streamed(written(lines, append_cid, OnSuccess::NoTrailer).await?);
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-            return Ok(response);
+            return Ok(warnings.mark(response));
         }
-        Ok(responses::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
+        Ok(warnings.mark(responses::streamed(ndjson(lines, OnSuccess::NoTrailer).await?)))
     }
 }
 
@@ -65,26 +67,27 @@ pub(super) fn with_option(uri: &Uri, name: &str, value: &str) -> Result<Uri> {
 /// Relays each response line once its CID is pinned. Meanwhile, `gc_guard` holds off garbage collection.
 fn pinned(
     pins: PinView,
+    warnings: WarningHeaders,
     gc_guard: impl Send + 'static,
     body: ResponseBody,
 ) -> BoxStream<'static, Result<Value>> {
     let reader = JsonLines::of(body);
-    stream::unfold(Some((reader, pins, gc_guard)), |state| async move {
-        let (mut reader, pins, gc_guard) = state?;
+    stream::unfold(Some((reader, pins, warnings, gc_guard)), |state| async move {
+        let (mut reader, pins, warnings, gc_guard) = state?;
         let line = match reader.next().await {
             Ok(None) => return None,
-            Ok(Some(line)) => pin_named(&pins, line).await,
+            Ok(Some(line)) => pin_named(&pins, &warnings, line).await,
             Err(error) => Err(error),
         };
-        let next = line.is_ok().then_some((reader, pins, gc_guard));
+        let next = line.is_ok().then_some((reader, pins, warnings, gc_guard));
         Some((line, next))
     })
     .boxed()
 }
 
-async fn pin_named(pins: &PinView, line: Value) -> Result<Value> {
+async fn pin_named(pins: &PinView, warnings: &WarningHeaders, line: Value) -> Result<Value> {
     let cid = content::exact_cid(cid_in(&line)?)?;
-    pins.pin_local_content(cid, PinMode::Direct).await?;
+    warnings.note(pins.pin_local_content(cid, PinMode::Direct).await?);
     Ok(line)
 }
 

@@ -48,7 +48,7 @@ impl Rest {
 }
 
 /// Reports missing copies and missing blocks in headers, unless the answer has begun before they are known.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct WarningHeaders {
     shortfall: Arc<OnceLock<Shortfall>>,
     gap: Arc<OnceLock<DagGap>>,
@@ -70,8 +70,12 @@ impl WarningHeaders {
         &self,
         added: BoxStream<'static, Result<AddedOutput>>,
     ) -> BoxStream<'static, Result<AddedOutput>> {
-        let seen = self.shortfall.clone();
-        added.inspect_ok(move |line| _ = line.shortfall.map(|shortfall| seen.set(shortfall))).boxed()
+        let warnings = self.clone();
+        added.inspect_ok(move |line| warnings.note(line.shortfall)).boxed()
+    }
+
+    pub(crate) fn note(&self, shortfall: Option<Shortfall>) {
+        _ = shortfall.map(|shortfall| self.shortfall.set(shortfall));
     }
 
     pub(crate) fn mark(self, mut response: Response) -> Response {

@@ -83,7 +83,7 @@ impl Rest {
             let archive = car::salvage(self.files(call), target.root, &call.memory).await?;
             return Ok(labelled(Response::new(streamed(archive, None)), CAR));
         }
-        let ipfs = self.files(call).ipfs_for(&[target.root.to_string()]).await?;
+        let ipfs = self.files(call).ipfs_at(&target.path).await?;
         match self
             .content_at(
                 call,

@@ -37,6 +37,13 @@ impl Rest {
         if let Some(cid) = call.query.get("cid").map(decode_cid).transpose()? {
             let count = call.query.number("files")?.unwrap_or(0);
             let folder = files.get(&path)?;
+            if call.query.number("folder-id")?.is_some_and(|id: u64| id != folder.node.id) {
+                return Err(Error::conflict(format!(
+                    "{:?} was moved, removed or replaced during the merge, so it lacks the files that were not sent: \
+                     repeat the command",
+                    folder.path()
+                )));
+            }
             files.finish_merge(&folder, cid, count, &add_options(&call.query)?).await?;
             if !switch(&call, "uploaded")? {
                 files.check_boards_answer(&folder)?;

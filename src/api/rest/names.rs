@@ -150,10 +150,10 @@ impl Rest {
                 node.cid().map(|cid| cid.to_string()).unwrap_or_default(),
                 Timestamp::from_unix_nanos(created),
             );
-            files
-                .replica_summary(&node)
-                .await
-                .map(|summary| named(raw::shown(&path), cid, Some(node.size), created, summary))
+            files.sampled_summary(&node).await.map(|summary| NamedContent {
+                sampled: files.exceeds_sample(&node),
+                ..named(raw::shown(&path), cid, Some(node.size), created, summary)
+            })
         };
         page.results =
             futures::stream::iter(newest.into_iter().rev()).map(row).buffered(AT_ONCE).try_collect().await?;
@@ -208,6 +208,7 @@ pub(super) fn named(
         copies: summary.copies,
         wanted: summary.wanted,
         status: status.to_owned(),
+        sampled: false,
     }
 }
 

@@ -147,7 +147,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.remove_file(&call).await;
         GET "/manifest/PATH/.." Member Pinfold Holders "For `pinfold add --merge`: a line about the folder, and one for each entry below it that need not be sent again.",
             |api, call| api.manifest(&call).await;
-        PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB. With `cid`, `files` and the options of `POST /add`, it renews the folder's claim, and fails if too few boards answer, unless `uploaded=true` says that the merge has just stored files.",
+        PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB. With `cid`, `files` and the options of `POST /add`, it renews the folder's claim, and fails if too few boards answer, unless `uploaded=true` says that the merge has just stored files. It also fails if `folder-id` is not the `id` that the folder's manifest has now.",
             |api, call| api.touch_files(call).await;
         PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file; with `of=CID`, only if the file still has that content.",
             |api, call| api.put_preview(call).await;

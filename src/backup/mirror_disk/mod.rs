@@ -258,6 +258,13 @@ fn write_source(
             )
             .into());
         }
+        if source.paused && source.offered {
+            return Err(Error::conflict(
+                "the source is paused, and this disk may have a newer version: take the disk to the mirrors first, or \
+                 resume the source",
+            )
+            .into());
+        }
         folder.clear().and_then(|()| folder.remove(SOURCE_FILE))?;
         return Ok(Some((
             "unassigned",

@@ -19,6 +19,9 @@ pub struct NamedContent {
     pub wanted: u16,
     /// `queued`, `pinning`, `pinned` or `failed`.
     pub status: String,
+    /// The copies and the status are those of a folder's first entries only.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sampled: bool,
 }
 
 /// `GET /names`

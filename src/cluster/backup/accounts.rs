@@ -7,6 +7,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::boxed;
+use pinfold_files::token_id;
 use pinfold_peer::accounts::fingerprint;
 use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
@@ -312,6 +313,11 @@ impl BackupService {
                     report
                         .notes
                         .push(format!("{what} is not restored, because its user has more rights here"));
+                }
+                None if self.local.tree().was_shared_again(token_id(token))? => {
+                    report.notes.push(format!(
+                        "{what} is not restored, because another folder has taken the place of its own"
+                    ));
                 }
                 None if report.lacks(&what) => _ = new.tokens.insert(key.clone(), token.clone()),
                 Some(known) if known.secret != token.secret => {

@@ -12,10 +12,9 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_base::runtime::{self, boxed};
-use pinfold_base::types::PublicScope;
 use pinfold_files::new_id;
 use pinfold_ipfs::car;
-use pinfold_peer::network::policy::is_public;
+use pinfold_peer::network::policy::is_shared_already;
 use pinfold_peer::principal::Principal;
 use pinfold_state::codec::cut;
 use pinfold_state::tree::mirrors::{PlanAction, SkippedEntries, SOURCE_IDENTITY};
@@ -269,8 +268,7 @@ impl<'a> Planner<'a> {
         pin.name = self.folder.access().map_or_else(|| raw::shown(name), |_| String::new());
         let existing = self.service.local.find(&file)?;
         // A source must neither hide what the cluster shares, nor revive the mark of a removed file.
-        let is_shared =
-            |own: &Pin| own.has_open_claim() || is_public(own, PublicScope::All, &self.service.local.tree());
+        let is_shared = |own: &Pin| is_shared_already(own, &self.service.local.tree());
         pin.set_mark((!existing.as_ref().is_some_and(is_shared)).then_some(false));
         if !pin.is_everywhere() {
             let holders =

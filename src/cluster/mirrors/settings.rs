@@ -9,6 +9,7 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::PublicScope;
+use pinfold_files::token_id;
 use pinfold_peer::accounts::fingerprint;
 use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
@@ -155,6 +156,9 @@ impl MirrorService {
         self.network.change_publicity(PublicChange::MarkEntry(folder, false)).await?;
         for (key, grant) in &roster.rights.grants {
             if grant.scope.is_some_and(|scope| scope.folder == folder) {
+                // The folder keeps its id, so a restore would bring the token back for the other folder's files.
+                let ended = roster.tokens.get(key).map(token_id);
+                self.commit(self.local.tree().noting_shared(ended)?).await?;
                 self.secrets.change_roster(RosterChange::RemoveToken { key: key.clone() }).await?;
             }
         }

@@ -193,7 +193,8 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
     /// Returns the outcome if the mirror needs no block of this version.
     #[boxed]
     pub async fn judge(&mut self, offered: &OfferedVersion) -> Result<Option<UpdateOutcome>> {
-        if self.mirror.problem == Some(damaged_record(crc32fast::hash(&offered.record))) {
+        let unread = damaged_record(crc32fast::hash(&offered.record));
+        if self.mirror.problem.as_ref().is_some_and(|problem| problem.ends_with(&unread)) {
             self.commit(&[], &|mirror| mirror.problem = None).await?;
         }
         if is_older(&offered.resolution, &self.mirror.resolution)? {
@@ -364,8 +365,10 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
     #[boxed]
     pub async fn end(&self, outcome: Result<UpdateOutcome>) -> Result<UpdateOutcome> {
         if let Some(error) = outcome.as_ref().err().filter(|error| error.kind() != Kind::Cancelled) {
-            let is_refusal =
-                [Kind::Conflict, Kind::Full, Kind::TooLarge, Kind::Version].contains(&error.kind());
+            let is_refusal = matches!(
+                error.kind(),
+                Kind::Conflict | Kind::Full | Kind::TooLarge | Kind::Version | Kind::Invalid | Kind::Corrupt
+            );
             self.note_problem(error.message(), is_refusal).await;
         }
         outcome
@@ -375,7 +378,10 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         let has_network = self.mirror.settings.network != MirrorNetwork::Offline;
         let problem = &[if is_refusal && has_network { REFUSED } else { "" }, problem].concat();
         let note = |mirror: &mut Mirror| {
-            mirror.problem = Some(cut(problem, MAX_PROBLEM).to_owned());
+            // An outage is normal for some sites, and must not hide a refusal.
+            if is_refusal || !mirror.problem.as_ref().is_some_and(|known| known.starts_with(REFUSED)) {
+                mirror.problem = Some(cut(problem, MAX_PROBLEM).to_owned());
+            }
             Ok(())
         };
         if let Err(error) = self.service.change_record(self.id, &[], &note).await {

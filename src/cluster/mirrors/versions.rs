@@ -158,7 +158,9 @@ async fn write_index(
     let described = |depth, node: Node| {
         // A mirror keeps some entries whose identity changes, and has to pass that change on.
         let at_source = identity_at_source(&node).filter(|_| is_passed_on).unwrap_or(0);
-        let identity = (node.line as FileIdentity ^ at_source).max(1);
+        // Whatever replaces a folder gets its line, and so does a restored copy.
+        let own = if node.is_folder() { node.id } else { node.line };
+        let identity = (own as FileIdentity ^ at_source).max(1);
         IndexEntry::of(depth, *node.entry, has_identities.then_some(identity))
     };
     writer.push(&described(0, path.node), sink).await?;

@@ -87,7 +87,7 @@ pub struct Notifier {
     of_cluster: Option<Recipients>,
     changes: Receiver<Event>,
     subscribers: Option<AlertTracker>,
-    /// The last complete check since this board took its turn; the default is incomplete.
+    /// The last check since this board took its turn; the default is incomplete.
     content: ContentHealth,
     /// As last read. A failed read must neither end their problems nor hold back other alerts.
     backup: Option<BackupStatus>,
@@ -185,11 +185,12 @@ impl Worker for Notifier {
             return Ok(());
         }
         match cluster.health().content_health().await {
-            // A partial survey would report problems as resolved just because it did not reach them.
             Ok(survey) if survey.complete => {
                 (self.content, self.full_survey) = (survey, FullSurvey::default())
             }
-            Ok(survey) if survey.unanswered.is_empty() => {
+            // The other boards' problems can begin. None ends while the survey is incomplete.
+            Ok(survey) if !survey.unanswered.is_empty() => self.content = survey,
+            Ok(_) => {
                 let cluster = cluster.clone();
                 if let Some(all) =
                     self.full_survey.poll(async move { cluster.health().full_content_health().await })
@@ -197,7 +198,6 @@ impl Worker for Notifier {
                     self.content = all;
                 }
             }
-            Ok(_) => {}
             Err(error) => log::debug!(target: "notices", "cannot check the content: {error}"),
         }
         let backup_read = cluster.backup_jobs().status().await.map(|backup| self.backup = backup);

@@ -29,7 +29,7 @@ mod visibility;
 pub use adoption::Adoption;
 pub use report::{ChangeKind, MergeChange, TreeReport};
 pub use sharing::offer_id;
-pub use unfinished::{mark_id, SavedFingerprints, RESTORE_KEPT_FOR};
+pub use unfinished::{mark_id, token_id, SavedFingerprints, RESTORE_KEPT_FOR};
 
 use super::place::IncomingEntry;
 use super::{joined, new_id, Files, OnConflict, WriteTarget};
@@ -342,6 +342,13 @@ impl TreeMerge {
             }
             if twin.id != entry.id && entry.is_folder() && elsewhere.is_none() {
                 self.folders.insert(entry.id, twin.id);
+            }
+            // Moves are recorded last, so an interrupted restore has left them out.
+            if twin.id == entry.id
+                && !saved.record.moves.is_empty()
+                && !self.files.move_history()?.has_moved(twin.id)
+            {
+                self.moves.push((twin.id, std::mem::take(&mut saved.record.moves)));
             }
             return self.complete(&twin, &saved, level).await;
         }

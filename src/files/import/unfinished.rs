@@ -8,6 +8,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, Error, Result};
+use pinfold_state::roster::Token;
 use pinfold_state::tree::{
     EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep,
     StoredCid, Tree, Viewer, MAX_HIDDEN,
@@ -33,6 +34,11 @@ pub struct SavedFingerprints {
 /// What [`RestoreStep::NoteShared`] calls the mark of a pin.
 pub fn mark_id(cid: &Cid) -> u64 {
     derived_id("mark", &cid.to_string())
+}
+
+/// What [`RestoreStep::NoteShared`] calls a token.
+pub fn token_id(token: &Token) -> u64 {
+    derived_id("token", &format!("{}/{}", token.name, token.created))
 }
 
 /// The next claims of restores, each with whether entries need only parts of its pin. Blocks.

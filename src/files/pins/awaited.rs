@@ -1,14 +1,11 @@
 //! What `add --wait` waits for: the copies of all files below an entry, on the boards that answer.
 
-use super::claim_check::needs_pin;
+use super::folder_copies::PinCopies;
 use crate::Files;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
-use pinfold_base::spill::FingerprintSet;
 use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
-use pinfold_state::tree::{Lookup as _, Node};
-use pinfold_state::Command;
+use pinfold_state::tree::Node;
 
 /// The copies of one pin.
 #[derive(Clone, Copy)]
@@ -31,12 +28,12 @@ pub struct AwaitedCopies {
 }
 
 impl AwaitedCopies {
-    fn note(&mut self, summary: ReplicaSummary) {
+    fn note(&mut self, summary: ReplicaSummary, answering: u16) {
         let is_stuck = summary.steady_status() == RequestStatus::Failed || summary.silent >= summary.wanted;
         if summary.copies == 0 && is_stuck {
             return self.note_lost();
         }
-        let wanted = summary.wanted.saturating_sub(summary.silent).max(summary.wanted.min(1));
+        let wanted = summary.wanted.saturating_sub(summary.silent).min(answering).max(summary.wanted.min(1));
         self.note_copies(CopiesInReach {
             there: summary.copies,
             wanted,
@@ -52,7 +49,10 @@ impl AwaitedCopies {
     }
 
     fn note_copies(&mut self, copies: CopiesInReach) {
-        let progress = |pin: &CopiesInReach| (pin.there >= pin.wanted, pin.there, pin.out_of_reach == 0);
+        let progress = |pin: &CopiesInReach| {
+            let is_done = pin.there >= pin.wanted;
+            (is_done, is_done && pin.out_of_reach == 0, pin.there)
+        };
         self.slowest = self.slowest.into_iter().chain([copies]).min_by_key(progress);
     }
 }
@@ -60,42 +60,17 @@ impl AwaitedCopies {
 impl Files {
     #[boxed]
     pub async fn awaited_copies(&self, top: &Node, skips_lost: bool) -> Result<AwaitedCopies> {
-        let (mut awaited, mut pins, mut few) =
-            (AwaitedCopies { skips_lost, ..AwaitedCopies::default() }, FingerprintSet::default(), Vec::new());
-        let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
-        let mut last_keeper = None;
-        while let Some(node) = nodes.try_next().await? {
-            if node.keeper.is_none() && !node.is_folder() && needs_pin(&node) {
-                awaited.note_lost();
-            }
-            let Some(keeper) = node.keeper.filter(|keeper| last_keeper.replace(*keeper) != Some(*keeper))
-            else {
-                continue;
-            };
-            let pin = self.tree.bundle(&keeper.0)?.pin.0;
-            if pins.insert(pin).await? && pins.count() <= Command::MAX_BATCH {
-                few.push(pin.to_bytes());
-            }
-            if top.content.is_some() && top.keeper.is_some() {
-                break;
-            }
-        }
-        // Reading all pins in order costs less than looking up many.
-        few.sort_unstable();
-        let (chosen, mut found) = ((few.len() == pins.count()).then(|| few.into()), 0);
-        let mut pages = self.service.pins.chosen_pins_with_copies(chosen, &[], |pin| Some(pin.cid)).await?;
-        while let Some(page) = pages.try_next().await? {
-            for (cid, copies) in page {
-                if pins.contains(cid)? {
-                    found += 1;
-                    awaited.note(ReplicaSummary::of(copies));
-                }
-            }
-        }
-        if found < pins.count() {
-            // Other pins have taken over meanwhile, and the next poll finds those.
-            awaited.note_copies(NO_COPY);
-        }
+        let mut awaited = AwaitedCopies { skips_lost, ..AwaitedCopies::default() };
+        let consensus = self.service.local.consensus();
+        let answering =
+            consensus.members().iter().filter(|member| !member.witness && consensus.answers(member)).count();
+        let answering = u16::try_from(answering).unwrap_or(u16::MAX);
+        self.visit_copies(top, &mut |copies| match copies {
+            PinCopies::Counted(summary) => awaited.note(summary, answering),
+            PinCopies::Unpinned => awaited.note_lost(),
+            PinCopies::Unsettled => awaited.note_copies(NO_COPY),
+        })
+        .await?;
         Ok(awaited)
     }
 }

@@ -1,6 +1,7 @@
 //! How many copies files have.
 
 use super::claim_check::needs_pin;
+use super::folder_copies::PinCopies;
 use crate::{FileService, Files};
 use cid::Cid;
 use libp2p::PeerId;
@@ -18,6 +19,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Entries sampled to estimate the copies of a modified folder.
 const SAMPLE: usize = 200;
+
+fn worst_of(summaries: impl Iterator<Item = ReplicaSummary>) -> Option<ReplicaSummary> {
+    summaries.min_by_key(|summary| (summary.status == RequestStatus::Pinned, summary.copies))
+}
 
 impl Files {
     pub(crate) fn default_copies(&self) -> ReplicationFactors {
@@ -96,8 +101,7 @@ impl Files {
         entry.keeper.map_or(Ok(None), |keeper| self.service.local.find(&self.tree.bundle(&keeper.0)?.pin.0))
     }
 
-    /// The pins behind a node, or some of them for a large folder that has changed; `None` if a file there
-    /// has no pin.
+    /// The pins behind a node and its first entries; `None` if a file among those has no pin.
     fn pins_of(&self, node: &Node) -> Result<Option<Vec<Pin>>> {
         let mut keepers = BTreeSet::new();
         let below = self.tree.walk(node.id).take(if node.content.is_some() { 0 } else { SAMPLE });
@@ -112,35 +116,48 @@ impl Files {
         keepers.iter().map(|keeper| self.service.local.find(&self.tree.bundle(keeper)?.pin.0)).collect()
     }
 
+    /// Whether [`Files::sampled_summary`] leaves out some of a folder's entries.
+    pub fn exceeds_sample(&self, node: &Node) -> bool {
+        node.content.is_none() && self.tree.walk(node.id).nth(SAMPLE).is_some()
+    }
+
+    /// A summary that no holder has reported: of content without a pin, or of an empty folder.
+    fn assumed_summary(&self, status: RequestStatus) -> ReplicaSummary {
+        let wanted = u16::try_from(self.service.local.holder_ids().len()).unwrap_or(u16::MAX);
+        let copies = if status == RequestStatus::Pinned { wanted } else { 0 };
+        ReplicaSummary { status, copies, wanted, silent: 0, retrying: false }
+    }
+
     /// A node's copies. For a folder, reports the pin with the fewest.
     #[boxed]
     pub async fn replica_summary(&self, node: &Node) -> Result<ReplicaSummary> {
-        let boards = u16::try_from(self.service.local.holder_ids().len()).unwrap_or(u16::MAX);
+        if !self.exceeds_sample(node) {
+            return self.sampled_summary(node).await;
+        }
+        let mut worst = None;
+        self.visit_copies(node, &mut |copies| {
+            let summary = match copies {
+                PinCopies::Counted(summary) => summary,
+                PinCopies::Unpinned => self.assumed_summary(RequestStatus::Failed),
+                PinCopies::Unsettled => self.assumed_summary(RequestStatus::Queued),
+            };
+            worst = worst_of(worst.into_iter().chain([summary]));
+        })
+        .await?;
+        Ok(worst.unwrap_or_else(|| self.assumed_summary(RequestStatus::Pinned)))
+    }
+
+    /// Like [`Files::replica_summary`], but quick enough for a listing, because it goes by a folder's first entries.
+    #[boxed]
+    pub async fn sampled_summary(&self, node: &Node) -> Result<ReplicaSummary> {
         let mut pins = self.pins_of(node)?;
         if let Some(now) = self.tree.node(node.id)?.filter(|_| pins.is_none()) {
             // Another pin may have taken over since the node was read.
             pins = self.pins_of(&now)?;
         }
-        let Some(pins) = pins else {
-            return Ok(ReplicaSummary {
-                status: RequestStatus::Failed,
-                copies: 0,
-                wanted: boards,
-                silent: 0,
-                retrying: false,
-            });
-        };
-        let summaries = self.summaries_of(&pins).await;
-        let worst = summaries
-            .into_iter()
-            .min_by_key(|summary| (summary.status == RequestStatus::Pinned, summary.copies));
-        Ok(worst.unwrap_or(ReplicaSummary {
-            status: RequestStatus::Pinned,
-            copies: boards,
-            wanted: boards,
-            silent: 0,
-            retrying: false,
-        }))
+        let Some(pins) = pins else { return Ok(self.assumed_summary(RequestStatus::Failed)) };
+        let worst = worst_of(self.summaries_of(&pins).await.into_iter());
+        Ok(worst.unwrap_or_else(|| self.assumed_summary(RequestStatus::Pinned)))
     }
 
     /// Whether any board has a complete copy of a pin. `known` caches the results.

@@ -8,6 +8,7 @@
 //! | `bulk` | lists of pins and files |
 //! | `expiry` | ending the claims that have expired |
 //! | `copies` | how many copies files have |
+//! | `folder_copies` | the copies of every pin below a folder |
 //! | `awaited` | the copies that `add --wait` waits for |
 //! | `review` | the leader makes pins match what their entries need |
 //! | `claim_check` | the leader verifies that a pin covers every entry |
@@ -19,6 +20,7 @@ pub mod bulk;
 pub(super) mod claim_check;
 mod copies;
 pub(super) mod expiry;
+mod folder_copies;
 pub(super) mod pinning;
 mod replacing;
 mod review;

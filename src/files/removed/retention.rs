@@ -9,6 +9,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime;
 use pinfold_base::types::AccessLevel;
+use pinfold_peer::metrics::DefaultRetention;
 use pinfold_peer::pins::summary::RequestStatus;
 use pinfold_peer::timers::Timers;
 use pinfold_state::timers::TimerTarget;
@@ -80,10 +81,10 @@ impl RetentionClock {
 
 impl Files {
     pub(crate) fn or_default(&self, seconds: Option<u64>) -> Duration {
-        seconds.map_or_else(|| self.default_retention().0, Duration::from_secs)
+        seconds.map_or_else(|| self.default_retention().time, Duration::from_secs)
     }
 
-    fn default_retention(&self) -> (Duration, u32) {
+    fn default_retention(&self) -> DefaultRetention {
         *self.default_retention.get_or_init(|| self.service.metrics.default_retention())
     }
 
@@ -184,7 +185,8 @@ impl Files {
         if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_history()? {
             return Ok(());
         }
-        let (kept, began) = (self.default_retention().1 as usize, self.tree.0.applied().index);
+        let (default, began) = (self.default_retention(), self.tree.0.applied().index);
+        let kept = if default.is_certain { default.versions as usize } else { usize::MAX };
         let records_raises = self.tree.speaks(version::PRIVATE_SUCCESSORS)?;
         let now = RetentionClock {
             marks: self.marks(ages).await?,
@@ -200,7 +202,9 @@ impl Files {
                 self.push(&mut batch, vec![Op::Discard(link.expected())]).await?;
             }
         }
-        self.expire_history(&now, &mut batch).await?;
+        if default.is_certain {
+            self.expire_history(&now, &mut batch).await?;
+        }
         let is_version = |origin: &RemovalOrigin, node: &Node| {
             origin.replaced
                 && !node.terms.retention.is_protected
@@ -239,11 +243,13 @@ impl Files {
                 && now.has_passed(&node, MIN_EVICTION_AGE)
                 // Its folder may have been moved under this quota since the moves were read.
                 && !self.has_moved_since(origin.folder, began)?;
+            let is_too_old = (default.is_certain || node.terms.retention.keep.is_some())
+                && now.has_passed(&node, self.kept_for(&origin, &node)?);
             // The entry was removed by a board whose clock was unset. Stamp it with the current time.
             if origin.at < EARLIEST_REMOVAL && crate::now() >= EARLIEST_REMOVAL {
                 self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])
                     .await?;
-            } else if (is_surplus || is_over_quota || now.has_passed(&node, self.kept_for(&origin, &node)?))
+            } else if (is_surplus || is_over_quota || is_too_old)
                 && self.is_dispensable(&origin, &node).await?
             {
                 if let Some(used) = quota.and_then(|(folder, _)| used.get_mut(&folder)) {

@@ -7,7 +7,7 @@ use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime::{self, boxed};
-use pinfold_base::types::{ContentVersion, GlobalPinInfo};
+use pinfold_base::types::{ContentVersion, GlobalPinInfo, Shortfall};
 use pinfold_ipfs::{RepoFacts, RepoStat};
 use pinfold_peer::network::PinVisibility;
 use pinfold_peer::pins::health::PinHealth;
@@ -295,7 +295,7 @@ impl PinView {
     /// an archive can name a root without containing its blocks. `uploaded` says whether the caller has sent
     /// the whole DAG, or only its root.
     #[boxed]
-    pub async fn pin_local_content(&self, cid: Cid, uploaded: PinMode) -> Result<Pin> {
+    pub async fn pin_local_content(&self, cid: Cid, uploaded: PinMode) -> Result<Option<Shortfall>> {
         self.0.check_pinning(cid, &PinOptions::default()).await?;
         self.changing()?;
         self.0.service.pin_local_content(cid, uploaded).await

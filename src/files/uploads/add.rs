@@ -405,6 +405,7 @@ impl UploadImport {
             if commits {
                 if let Some(placed) = Box::pin(self.pin(item.dag.cid)).await? {
                     (line.path, line.renamed) = (Some(placed.path), placed.renamed);
+                    line.shortfall = placed.shortfall.or(line.shortfall);
                 }
             }
             self.send_line(line).await?;
@@ -425,7 +426,6 @@ impl UploadImport {
         let mut pin = Pin { mode: PinMode::Recursive, ..self.upload.pin(root)? };
         if let Some(tree_upload) = &mut self.tree_upload {
             let placed = tree_upload.commit(&self.service, pin.clone(), &self.options).await?;
-            self.shortfall = placed.shortfall.or(self.shortfall);
             if self.options.also_pins {
                 self.service.pins.pin_uploaded(pin, self.options.pin.keep).await?;
             }

@@ -34,6 +34,9 @@ struct StoredPins {
 /// The first line of a manifest.
 #[derive(Serialize, Deserialize)]
 pub struct ManifestHead {
+    /// Tells the folder from one that takes its name later. Boards before 0.32 give none.
+    #[serde(default)]
+    pub id: Option<String>,
     /// Set only while the folder is unchanged since it was added.
     pub cid: Option<String>,
     /// Whether an unpin could remove the folder. Merging different content into it makes it ordinary.
@@ -90,6 +93,7 @@ impl Files {
         let options =
             PinOptions { replication_min: copies.0, replication_max: copies.1, ..PinOptions::default() };
         let head = ManifestHead {
+            id: Some(folder.node.id.to_string()),
             cid: folder
                 .node
                 .cid()

@@ -5,14 +5,16 @@
 //! and keeps its links.
 
 use crate::place::{inherit, IncomingEntry};
-use crate::{now, Files};
+use crate::{now, Files, WriteTarget};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::{is_clutter, Name};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_peer::network::policy::is_shared_already;
 use pinfold_state::tree::{
     continues, Arrival, EntryId, EntryKind, FormerPlace, Lookup as _, MoveRecord, Node, NodePath, Op, Tree,
     REMOVED, ROOT,
 };
+use pinfold_state::Pin;
 use std::time::Duration;
 
 /// Maximum time between renaming the old file and deleting it. It includes the upload of the new one.
@@ -50,6 +52,14 @@ fn recent_removals(tree: &Tree, span: Duration) -> Result<Vec<Node>> {
 
 fn has_versions(node: &Node) -> bool {
     node.body == EntryKind::File && !is_clutter(&node.name)
+}
+
+fn was_deleted_at(old: &Node, folder: EntryId, name: &str) -> bool {
+    old.origin.as_ref().is_some_and(|from| !from.replaced && from.folder == folder)
+        && old.name == name
+        && has_versions(old)
+        && old.terms.remnant.is_none()
+        && !old.terms.claim.is_unpinned()
 }
 
 /// Makes `new` the next version of `old`, by moving it onto its own name.
@@ -103,6 +113,27 @@ impl Files {
         .await
     }
 
+    /// Marks the pin of a file that takes the place of a private one that was just deleted. The two are joined only
+    /// by a later commit, which may never come.
+    pub(crate) fn mark_if_resaved(
+        &self,
+        pin: &mut Pin,
+        target: &WriteTarget,
+        upload: Duration,
+    ) -> Result<()> {
+        let Some(name) = &target.name else { return Ok(()) };
+        let removed = recent_removals(&self.tree, DELETED_WITHIN + upload)?;
+        let Some(old) = removed.iter().rfind(|old| was_deleted_at(old, target.folder, &name.text)) else {
+            return Ok(());
+        };
+        if self.keeper_of(old)?.is_some_and(|old| old.mark() == Some(false))
+            && !self.service.local.find(&pin.cid)?.is_some_and(|own| is_shared_already(&own, &self.tree))
+        {
+            pin.set_mark(Some(false));
+        }
+        Ok(())
+    }
+
     /// Makes a new file the next version of one just deleted at the same path. `upload` is how long its
     /// upload took.
     #[boxed]
@@ -113,12 +144,8 @@ impl Files {
         }
         let Some(new) = self.writable_file(new)? else { return Ok(()) };
         let was_there = |old: &&Node| {
-            old.origin.as_ref().is_some_and(|from| {
-                !from.replaced && from.folder == new.node.folder && from.access.as_ref() == new.access()
-            }) && old.name == new.node.name
-                && has_versions(old)
-                && old.terms.remnant.is_none()
-                && !old.terms.claim.is_unpinned()
+            was_deleted_at(old, new.node.folder, &new.node.name)
+                && old.origin.as_ref().is_some_and(|from| from.access.as_ref() == new.access())
         };
         let Some(old) = removed.iter().rfind(was_there) else { return Ok(()) };
         if !self.takes_over(old, &new, DELETED_WITHIN + upload)? {

@@ -1,7 +1,7 @@
 //! Writes new content. Its blocks are durable on their holders before the entry is proposed, so an aborted
 //! write changes nothing.
 
-use super::add::BlockUpload;
+use super::add::{BlockUpload, PendingCommit};
 use crate::dag::entry_of;
 use crate::thumbnails::may_need_thumbnail;
 use crate::{compat, Files, OnConflict, PlacedEntry, Subtree, WriteTarget};
@@ -19,6 +19,7 @@ use pinfold_state::tree::{
 };
 use pinfold_state::{version, Pin};
 use std::sync::OnceLock;
+use std::time::Instant;
 
 /// The checksums that a client sent with a file, such as `SHA1:… MD5:…`.
 #[derive(Clone)]
@@ -66,6 +67,7 @@ impl Files {
         checksums: Option<&OnceLock<Checksums>>,
         mut content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<PlacedEntry> {
+        let began = Instant::now();
         let import = requested.or(self.service.import_settings().await).settle()?;
         self.announce_private_upload(target).await?;
         let mut upload = BlockUpload::begin(&self.service, self.pin_options(target)?).await?;
@@ -76,9 +78,14 @@ impl Files {
             importer.push(&data, upload.sink()).await?;
         }
         let done = Box::pin(importer.finish(upload.sink())).await?;
+        let (mut pin, stored) = upload.finish(done.cid).await?;
+        // All empty files share one pin.
+        if done.file_size > 0 {
+            self.mark_if_resaved(&mut pin, target, began.elapsed())?;
+        }
         Box::pin(self.commit_file(
             condition,
-            upload,
+            (pin, stored),
             &done,
             attributes,
             checksums.and_then(OnceLock::get).cloned(),
@@ -90,13 +97,12 @@ impl Files {
     async fn commit_file(
         &self,
         condition: Option<Op>,
-        upload: BlockUpload,
+        (pin, stored): (Pin, PendingCommit),
         done: &unixfs::ImportedDag,
         attributes: Attributes,
         checksums: Option<Checksums>,
         target: &WriteTarget,
     ) -> Result<PlacedEntry> {
-        let (pin, stored) = upload.finish(done.cid).await?;
         let mut subtree = Subtree::default();
         (*subtree.top, subtree.keeper) =
             (entry_of("", EntryKind::File, done, attributes)?, Some(StoredCid(done.cid)));
@@ -169,7 +175,8 @@ impl Files {
         let done = unixfs::restamp(&*self.blocks()?, &cid, attributes, upload.sink()).await?;
         let attributes =
             Attributes { mtime: attributes.mtime.or(Attributes::at(what.node.modified).mtime), ..attributes };
-        Box::pin(self.commit_file(None, upload, &done, attributes, Checksums::of(&what.node), &target))
+        let stored = upload.finish(done.cid).await?;
+        Box::pin(self.commit_file(None, stored, &done, attributes, Checksums::of(&what.node), &target))
             .await
             .map(drop)
     }

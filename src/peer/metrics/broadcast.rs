@@ -71,6 +71,15 @@ fn receive(service: &MetricsService, sender: PeerId, readings: Vec<MetricReading
     Ok(())
 }
 
+/// How long Removed keeps items, and how many versions of a file, where no folder says otherwise.
+#[derive(Clone, Copy)]
+pub struct DefaultRetention {
+    pub time: Duration,
+    pub versions: u32,
+    /// False if a board has not been heard since this peer started. Its limits may be higher.
+    pub is_certain: bool,
+}
+
 impl MetricsService {
     /// Sends readings to every connected member, and retries in the background on failure.
     #[boxed]
@@ -188,13 +197,19 @@ impl MetricsService {
     }
 
     /// The highest `versions_kept_for` and `versions_kept` of the boards, since any of them may have promised its own.
-    pub fn default_retention(&self) -> (Duration, u32) {
-        let (own, boards) = (&self.local.settings, self.local.holder_ids());
+    pub fn default_retention(&self) -> DefaultRetention {
+        let (own, mut others) = (&self.local.settings, self.local.holder_ids());
+        others.retain(|board| *board != self.local.me);
+        let mut highest =
+            DefaultRetention { time: own.versions_kept_for, versions: own.versions_kept, is_certain: true };
         let monitor = self.readings.lock();
-        let others = boards.iter().filter_map(|board| monitor.last_ping(board)?.retention);
-        others.fold((own.versions_kept_for, own.versions_kept), |(time, count), (seconds, versions)| {
-            (time.max(Duration::from_secs(seconds)), count.max(versions))
-        })
+        for ping in others.iter().map(|board| monitor.last_ping(board)) {
+            highest.is_certain &= ping.is_some();
+            let (seconds, versions) = ping.and_then(|ping| ping.retention).unwrap_or_default();
+            highest.time = highest.time.max(Duration::from_secs(seconds));
+            highest.versions = highest.versions.max(versions);
+        }
+        highest
     }
 
     pub fn undelivered(&self, member: &PeerId) -> String {

@@ -18,6 +18,7 @@ mod readiness;
 mod swarm;
 mod zone_map;
 
+pub use broadcast::DefaultRetention;
 pub use informers::SHORTEST_PAUSE;
 pub use informers::{Informer, MetricSource};
 pub use readiness::NotReady;

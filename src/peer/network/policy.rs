@@ -69,6 +69,11 @@ pub fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
     }
 }
 
+/// Whether a private mark on a new claim would hide what the cluster shares already.
+pub fn is_shared_already(pin: &Pin, tree: &Tree) -> bool {
+    pin.has_open_claim() || is_public(pin, PublicScope::All, tree)
+}
+
 /// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed. Mirrors have no say.
 fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);

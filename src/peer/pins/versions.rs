@@ -175,8 +175,8 @@ impl PinService {
     /// run again.
     #[boxed]
     pub async fn thin_out(&self, now: Timestamp, older: Vec<OlderVersion>) -> Result<Option<Timestamp>> {
-        let (kept_for, kept) = self.metrics.default_retention();
-        let kept = usize::try_from(kept).unwrap_or(usize::MAX);
+        let default = self.metrics.default_retention();
+        let kept = usize::try_from(default.versions).unwrap_or(usize::MAX);
         let mut names: BTreeMap<String, Vec<OlderVersion>> = BTreeMap::new();
         for one in older {
             names.entry(one.name.clone()).or_default().push(one);
@@ -185,7 +185,7 @@ impl PinService {
         let mut at = |time: Timestamp| next = Some(next.map_or(time, |known| known.min(time)));
         for (name, mut versions) in names {
             versions.shared_sort_by_key(|one| std::cmp::Reverse(one.replaced));
-            let end = |one: &OlderVersion| one.replaced.plus(kept_for);
+            let end = |one: &OlderVersion| one.replaced.plus(default.time);
             let is_over = |place: usize, one: &OlderVersion| place >= kept || end(one) <= now;
             let (over, left): (Vec<_>, Vec<_>) =
                 versions.into_iter().enumerate().partition(|(place, one)| is_over(*place, one));
@@ -193,7 +193,7 @@ impl PinService {
             if over.is_empty() {
                 continue;
             }
-            if !self.is_safe(&name).await? {
+            if !default.is_certain || !self.is_safe(&name).await? {
                 at(now.plus(RETRY_DELAY));
                 continue;
             }

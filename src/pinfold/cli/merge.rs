@@ -133,6 +133,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
             // The options apply to the whole folder, however little of it was sent.
             let mut query = request.query.clone();
             query.option("cid", whole.cid.as_deref());
+            query.option("folder-id", head.id.as_deref());
             query.option("uploaded", position.map(|_| "true"));
             query.add("files", &(results.file_count - earlier_files).to_string());
             client.call_with(&Method::PATCH, &query.on(&manifest_of(path)), &serde_json::json!([]))?;

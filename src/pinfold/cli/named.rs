@@ -167,7 +167,11 @@ fn lines(named: &[NamedContent]) -> String {
         let size = one.size.map_or_else(|| "?".to_owned(), humanize::bytes);
         let date = one.created.plain();
         let date = date.get(..16).unwrap_or(&date);
-        let state = if one.status == "pinned" { String::new() } else { format!("  {}", plain(&one.status)) };
+        let state = match one.status.as_str() {
+            "pinned" if one.sampled => "  in a sample".to_owned(),
+            "pinned" => String::new(),
+            other => format!("  {}", plain(other)),
+        };
         lines.push_str(&format!("{name:<width$}  {size:>8}  {date}  {}/{}{state}\n", one.copies, one.wanted));
     }
     lines
@@ -187,6 +191,7 @@ mod tests {
             copies,
             wanted: 2,
             status: status.into(),
+            sampled: false,
         };
         let rows = [
             named("holiday", Some(1_234_567), 2, "pinned"),

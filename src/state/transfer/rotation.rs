@@ -23,6 +23,11 @@ pub struct BackupRotation {
 }
 
 impl BackupRotation {
+    /// How the names of a `pinfold backup`'s manifests begin.
+    pub const MANIFEST_PREFIX: &str = "manifest-";
+    /// The subfolder with its content.
+    pub const CONTENT_FOLDER: &str = "content";
+
     /// Lists the backups in `dir`, creating it if necessary.
     pub fn of(dir: &Path) -> Result<BackupRotation> {
         let doing = || format!("the backup folder {}", dir.display());
@@ -31,8 +36,9 @@ impl BackupRotation {
         for entry in std::fs::read_dir(dir).context(doing())? {
             let name = entry.context(doing())?.file_name();
             numbers.extend(name.to_str().and_then(BackupRotation::number_of));
-            has_manifests |=
-                name.to_str().is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(".json"));
+            has_manifests |= name
+                .to_str()
+                .is_some_and(|name| name.starts_with(Self::MANIFEST_PREFIX) || name == Self::CONTENT_FOLDER);
         }
         numbers.sort_unstable();
         Ok(BackupRotation { dir: dir.to_owned(), numbers, has_manifests, first_own: 0 })

@@ -136,6 +136,10 @@ impl MoveHistory {
             .unwrap_or(node.folder))
     }
 
+    pub fn has_moved(&self, id: EntryId) -> bool {
+        !self.moves_of(id).is_empty()
+    }
+
     /// The oldest former place of an entry that satisfies `is_wanted`.
     pub(super) fn first_place(
         &self,

@@ -39,8 +39,8 @@ pub enum RestoreStep {
     Release(RestoreId, StoredCid),
     /// Forgets a restore that has no claims left.
     End(RestoreId),
-    /// Notes that a link or a public mark has come back or was ended, so that no restore brings it back later.
-    /// Links and entries go by their ids, and pins by a hash.
+    /// Notes that a link, token or public mark has come back or was ended, so that no restore brings it back later.
+    /// Links and entries go by their ids, and pins and tokens by a hash.
     NoteShared(EntryId),
     /// Hides the content with these [fingerprints](content_fingerprint) until no restore is unfinished. Blocks
     /// arrive before their claim, and the files inside a claimed folder have no pins.

@@ -204,6 +204,27 @@ fn the_cid_of_a_private_folder_opens_nothing() {
 }
 
 #[test]
+fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
+    let cluster = opened();
+    let (peer, files) = (&cluster.peers[0], [("a", "one"), ("b", "two"), ("letter", "dear bank")]);
+    hide_file(peer);
+    let (folder, admin) =
+        (peer.does(&["add", "-Q", &cluster.local("papers", &files)]), peer.add_user("boss", &[]));
+    peer.runs("mv papers/letter own/letter");
+    let statuses = |name: &str| {
+        [
+            admin.status(peer.rest(), &format!("GET /ipfs/{folder}/{name}")),
+            admin.status(peer.gateway(), &format!("GET /ipfs/{folder}/{name}")),
+            admin.status(peer.proxy(), &format!("POST /api/v0/cat?arg={folder}/{name}")),
+        ]
+    };
+    assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
+    peer.runs("rm papers/b; removed --empty");
+    becomes(false, || peer.pinned_cids().contains(&folder));
+    assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
+}
+
+#[test]
 fn a_folder_from_outside_that_links_to_a_private_file_arrives_only_with_that_file() {
     let diary = hash::cid_of(1, hash::RAW, b"dear diary");
     let (folder, block) = folder_with(diary);

@@ -146,3 +146,16 @@ fn a_backup_whose_manifest_cannot_be_read_stays() {
     assert_eq!(back_up(peer, &folder, &["--keep=1"]).1["others"], json!([format!("{folder}/{}", list(1))]));
     assert_eq!(lists(&folder), [1, 2]);
 }
+
+#[test]
+fn a_stop_keeps_its_list_apart_from_the_backups_in_the_same_folder() {
+    let mut cluster = Cluster::of(1);
+    let peer = &mut cluster.peers[0];
+    let folder = peer.folder.join("backups");
+    peer.put("note", "one");
+    peer.does(&["backup", folder.to_str().unwrap()]);
+    peer.stop();
+    let lists =
+        |folder: &std::path::Path| pinfold_state::transfer::BackupRotation::of(folder).unwrap().all().count();
+    assert_eq!([lists(&folder), lists(&folder.join("lists"))], [1, 1]);
+}

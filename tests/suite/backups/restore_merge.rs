@@ -219,6 +219,26 @@ fn settings_tokens_moves_and_charges_come_back_to_a_folder_that_was_made_again()
 }
 
 #[test]
+fn a_restore_adds_the_moves_of_entries_that_an_earlier_one_has_brought() {
+    let (source, target) = (Cluster::of(1), Cluster::of(1));
+    let (peer, other) = (&source.peers[0], &target.peers[0]);
+    peer.put("first", "renamed");
+    let before = Timestamp::now();
+    peer.runs("mv first second");
+    // This leaves what an interrupted restore does: the entry without its moves.
+    let mut pins = peer.lines("/allocations?tree=true");
+    for record in pins.iter_mut().filter_map(|pin| pin["tree"].as_array_mut()).flatten() {
+        record.as_object_mut().expect("a record").remove("moves");
+    }
+    let list = String::from_iter(pins.iter().map(|pin| format!("{pin}\n")));
+    other.does(&["pin", "import", &format!("{}/list", target.local("export", &[("list", &list)]))]);
+    assert_eq!(other.names(""), ["second"]);
+    restore(other, &[&back_up(&source)]);
+    other.json("POST", &format!("/rewind/?to={before}"));
+    assert_eq!(other.read("first"), "renamed");
+}
+
+#[test]
 fn a_file_that_is_over_the_quota_holds_up_no_other() {
     let (source, target) = (Cluster::of(1), Cluster::of(1));
     let (peer, other) = (&source.peers[0], &target.peers[0]);

@@ -292,6 +292,9 @@ fn a_merge_puts_no_file_in_the_place_of_a_folder() {
         peer.does(&nightly);
         assert_eq!(peer.names("mm"), ["2019", "2019 (2)"]);
     }
+    fs::write(format!("{year} (2)"), "a real name").unwrap();
+    peer.does(&nightly);
+    assert_eq!(peer.names("mm"), ["2019", "2019 (2)", "2019 (3)"]);
     fs::remove_dir_all(&local).and_then(|()| fs::write(&local, "a file")).unwrap();
     peer.refuses(&nightly, "a merge deletes nothing");
     assert_eq!(peer.read("mm/2019/beach"), "one");

@@ -1,8 +1,9 @@
 //! The copies that a merge makes and waits for, and what it does about files that lack them.
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{cid_of, Cluster};
 use crate::support::damage::overwrite;
 use crate::support::files::becomes;
+use crate::support::logins::Login;
 use serde_json::json;
 
 /// Boards on separate machines, all but the first with this much room.
@@ -33,7 +34,32 @@ fn a_merge_obeys_the_subfolders_that_it_writes_to() {
     let board = &cluster.peers[0];
     board.runs("copies mm/deeds 3 --min 2");
     becomes(2, || board.json("GET", "/monitor/metrics/ping").as_array().unwrap().len());
+    let warned = String::from_utf8(board.ctl(&merge(&local)).stderr).unwrap();
+    assert!(warned.contains("only 2 of 3 boards") && warned.contains("is on 2 of 3"), "{warned}");
     board.does(&merge(&local));
+}
+
+#[test]
+fn the_wait_covers_copies_that_the_merge_has_just_raised() {
+    let cluster = boards(2, "1GB");
+    let (board, local) = (&cluster.peers[0], cluster.local("mm", &[("f", "one")]));
+    board.runs("mkdir mm; copies mm 1");
+    board.does(&merge(&local));
+    let file = board.does(&["ls", "--cid", "mm/f"]);
+    board.does(&[&merge(&local)[..], &["--rmin=2", "--rmax=2"]].concat());
+    assert!(cluster.peers.iter().all(|board| board.stores(&file)));
+}
+
+#[test]
+fn a_merge_fails_if_another_folder_has_taken_the_name_since_the_comparison() {
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.runs("mkdir mm");
+    let id = board.lines("/manifest/mm")[0]["id"].take();
+    let finish = format!("PATCH /manifest/mm?cid={}&folder-id={}", cid_of(1), id.as_str().unwrap());
+    assert_eq!(Login::default().ask(board, &finish, "[]").0, 204);
+    board.runs("mv mm old; mkdir mm");
+    assert!(Login::default().ask(board, &finish, "[]").1.contains("repeat the command"));
 }
 
 #[test]
@@ -49,6 +75,8 @@ fn the_wait_covers_every_file_of_every_root() {
         &["add", "--merge", "--wait", "--wait-timeout=2s", "--into=T", &first, &last],
         "\"T/first\" is on",
     );
+    assert_eq!(board.json("GET", "/files/T?format=stat&copies=true")["stored"], json!([1, 2]));
+    assert!(board.does(&["ls"]).ends_with("2/2  in a sample"));
 }
 
 #[test]

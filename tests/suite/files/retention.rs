@@ -334,6 +334,38 @@ fn the_longest_retention_time_of_any_board_applies() {
 }
 
 #[test]
+fn a_board_that_raises_its_retention_time_is_obeyed_at_once_and_while_it_is_off() {
+    let mut cluster = Cluster::with(2, |_, config| {
+        config["cluster"]["state_sync_interval"] = json!("200ms");
+        config["cluster"]["versions_kept_for"] = json!("0s");
+    });
+    let [leader, other] = &mut cluster.peers[..] else { unreachable!("two peers") };
+    leader.runs("peers vote p1 off");
+    leader.wait_voters(1);
+    leader.runs("mkdir scratch; keep scratch 0s");
+    let left_after_expiry = |peer: &Peer| {
+        for _ in 0..2 {
+            peer.put("scratch/file", "short-lived");
+            peer.runs("rm scratch/file");
+            becomes(false, || removed(peer).contains(&"scratch/file".to_owned()));
+        }
+        removed(peer)
+    };
+    left_after_expiry(leader);
+    other.stop();
+    other.runs("config set cluster.versions_kept_for=8760h");
+    other.start(&["daemon"]);
+    becomes(true, || leader.json("GET", "/monitor/metrics/ping").to_string().contains("31536000"));
+    leader.put("note", "a note");
+    leader.runs("rm note");
+    assert_eq!(left_after_expiry(leader), ["note"]);
+    other.stop();
+    leader.stop();
+    leader.start(&["daemon"]);
+    assert_eq!(left_after_expiry(leader), ["note"]);
+}
+
+#[test]
 fn what_is_restored_out_of_a_removed_folder_counts_once() {
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];

@@ -69,6 +69,29 @@ fn a_board_votes_and_reports_while_its_store_opens_and_keeps_its_copies() {
 }
 
 #[test]
+fn a_store_that_is_opening_holds_back_no_alert_about_another_board() {
+    let webhook = crate::commands::notices::Webhook::start();
+    let mut cluster = Cluster::with(2, |n, config| {
+        if n == 0 {
+            config["notifications"] = json!({ "webhook": webhook.url, "delay": "1s" });
+        }
+    });
+    let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
+    let [other, slow] = &mut cluster.peers[..] else { unreachable!("two peers") };
+    other.add_bytes("both", "something to check", &["--wait"]);
+    other.add_bytes(
+        "one",
+        "the only copy",
+        &["--rmin=1", "--rmax=1", "--allocations", &other.id(), "--wait"],
+    );
+    wait_for_progress(&restart_asleep(slow, &disk), 1);
+    becomes(json!(["p1"]), || other.json("GET", "/health/content")["unanswered"].take());
+    crate::support::damage::overwrite(&other.folder.join("ipfs"), b"the only copy");
+    other.ctl(&["scrub"]);
+    webhook.wait_for("lost begun");
+}
+
+#[test]
 fn reads_and_uploads_wait_for_a_store_that_is_opening() {
     let mut cluster = Cluster::with(1, |_, config| {
         config["ipfs_connector"]["embedded"]["import_profile"] = json!("unixfs-v1-2025");

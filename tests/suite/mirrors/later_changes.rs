@@ -216,6 +216,15 @@ fn a_new_file_under_an_old_name_gets_neither_its_link_nor_its_mark() {
 
 #[test]
 fn another_folder_under_an_old_name_does_not_get_its_link() {
+    assert_sharing_ends("mv Charts/open Charts/old; mv Charts/crew Charts/open");
+}
+
+#[test]
+fn a_folder_that_replaces_another_does_not_get_its_link() {
+    assert_sharing_ends("mv Charts/crew open; mv --replace open Charts");
+}
+
+fn assert_sharing_ends(replacing: &str) {
     let sites = Sites::new(&[("open/notice", "one"), ("crew/wages", "figures")]);
     let (harbour, boat) = sites.boards();
     sites.trip();
@@ -229,13 +238,17 @@ fn another_folder_under_an_old_name_does_not_get_its_link() {
     sites.trip();
     assert_eq!(status("news"), 200);
     boat.runs("public Charts/open; keep Charts/open 365d; token add reader --folder=Charts/open --read-only");
-    harbour.runs("mv Charts/open Charts/old; mv Charts/crew Charts/open");
+    let backup = format!("{}-backup", sites.stick);
+    boat.does(&["backup", "--content", "--secrets", &backup]);
+    harbour.runs(replacing);
     sites.trip();
     assert_eq!(status("wages"), 404);
     let folder = boat.json("GET", "/files/Charts/open?format=stat");
     assert!(folder["public"] != true && folder["keep"] == 365 * 86_400, "{folder}");
     assert!(!boat.does(&["token", "ls"]).contains("reader"));
     sites.assert_equal();
+    boat.does(&["restore", "--accounts", &backup]);
+    assert!(!boat.does(&["token", "ls"]).contains("reader"));
 }
 
 #[test]
@@ -247,4 +260,51 @@ fn a_file_keeps_its_own_copies_through_an_update() {
     let new = harbour.put("Charts/deed", "two");
     sites.trip();
     boat.wait_status(&new, "pinned", 2);
+}
+
+#[test]
+fn an_outage_does_not_hide_a_damaged_disk() {
+    let sites = Sites::new(&[("log", "one")]);
+    let (boat, nobody) =
+        (sites.boards().1, format!("http://127.0.0.1:{}", crate::support::cluster::free_port()));
+    ok(boat.fed(&["mirror", "set", "--url", &nobody, "Charts"], b"token"));
+    let whole = std::fs::read(&sites.parts()[0]).unwrap();
+    std::fs::write(&sites.parts()[0], &whole[..150]).unwrap();
+    let is_reported =
+        || boat.json("GET", "/overview")["attention"].to_string().contains("the last update of the mirror");
+    assert!(boat.sync(&sites.stick).starts_with("failed") && is_reported());
+    assert!(!boat.ctl(&["mirror", "update", "Charts"]).status.success() && is_reported());
+    std::fs::write(&sites.parts()[0], whole).unwrap();
+    assert!(boat.sync(&sites.stick) == "updated" && !is_reported());
+}
+
+#[test]
+fn a_restored_source_leaves_a_disk_alone_that_its_backup_does_not_know() {
+    let (sites, fresh) = (Sites::new(&[("log", "one")]), Cluster::of(1));
+    let ((harbour, boat), backup) = (sites.boards(), format!("{}-backup", sites.stick));
+    harbour.does(&["backup", "--content", "--secrets", &backup]);
+    let later = sites.harbour.local("later stick", &[("mine", "")]);
+    harbour.put("Charts/new", "the only copy");
+    harbour.sync_with(&["--assign=Charts", &later]);
+    fresh.peers[0].does(&["restore", &backup]);
+    assert!(fresh.peers[0].sync(&later).contains("paused"));
+    assert_eq!([boat.sync(&later), boat.read("Charts/new")], ["updated", "the only copy"]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_save_in_a_detached_mirror_keeps_the_links_of_its_own_mirrors() {
+    let (sites, third) = (Sites::new(&[("log", "one")]), Cluster::of(1));
+    let (boat, dinghy, stick) = (sites.boards().1, &third.peers[0], third.local("stick", &[("mine", "")]));
+    sites.trip();
+    let name = boat.does(&["mirror", "offer", "Charts"]);
+    dinghy.does(&["mirror", "add", "Charts", "--name", &name, "--limit=1MB"]);
+    let trip = || [boat.sync_with(&["--assign=Charts", &stick]), dinghy.sync(&stick)];
+    assert_eq!(trip(), ["written", "updated"]);
+    let link = dinghy.json("POST", "/links?file=Charts/log&follow=true");
+    boat.runs("mirror detach --yes Charts");
+    boat.put("Charts/log.tmp", "two");
+    assert_eq!(boat.dav("MOVE Charts/log.tmp", &[("Destination", "/dav/Charts/log")], "").status, 204);
+    assert_eq!(trip(), ["written", "updated"]);
+    assert_eq!(dinghy.request("GET", link["path"].as_str().unwrap()).unwrap(), (200, "two".to_owned()));
 }

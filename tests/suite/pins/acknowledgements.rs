@@ -5,7 +5,7 @@ use crate::support;
 use serde_json::json;
 use support::cluster::{cid_of, Cluster, Peer, SECRET};
 use support::files::becomes;
-use support::http::{multipart, send};
+use support::http::{multipart, send, Answer};
 
 /// `count` boards on separate machines. The last `full` of them have only 10 MB of storage.
 fn boards(count: usize, full: usize) -> Cluster {
@@ -112,17 +112,37 @@ fn exchange_uploads_with(release: &str) {
     }
 }
 
+/// Posts a file to Kubo's API.
+pub(crate) fn post(peer: &Peer, call: &str, body: &[u8]) -> Answer {
+    let part = vec![("Content-Disposition".into(), "form-data; name=\"file\"; filename=\"f\"".into())];
+    let (kind, form) = multipart(&[(part, body.to_vec())]);
+    let headers = [("Content-Type".into(), kind)];
+    send(peer.proxy(), "POST", &format!("/api/v0/{call}"), &headers, Some(&form)).unwrap()
+}
+
+#[test]
+fn pinned_blocks_and_imported_archives_tell_of_a_missing_copy() {
+    let mut cluster = boards(2, 0);
+    let [first, second] = &mut cluster.peers[..] else { panic!("two peers") };
+    first.runs("peers vote p1 off");
+    first.wait_voters(1);
+    let copies = |call, body: &[u8]| post(first, call, body).header("X-Pinfold-Copies");
+    assert_eq!(copies("block/put?pin=true", b"one"), None);
+    let archive = post(first, &format!("dag/export?arg={}", first.put("film", "frames")), b"").body;
+    second.stop();
+    let short = Some("1/2".to_owned());
+    assert_eq!(
+        [copies("block/put?pin=true", b"two"), copies("dag/import", &archive)],
+        [short.clone(), short]
+    );
+}
+
 #[test]
 fn pinned_blocks_and_imported_archives_are_on_a_second_board_when_they_are_acknowledged() {
     let source = Cluster::of(1);
     let bytes = content(1, 600_000);
     let file = source.peers[0].put("film", &bytes);
-    let call = |peer: &Peer, call: &str, body: &[u8]| {
-        let part = vec![("Content-Disposition".into(), "form-data; name=\"file\"; filename=\"f\"".into())];
-        let (kind, form) = multipart(&[(part, body.to_vec())]);
-        let headers = [("Content-Type".into(), kind)];
-        send(peer.proxy(), "POST", &format!("/api/v0/{call}"), &headers, Some(&form)).unwrap().body
-    };
+    let call = |peer: &Peer, call: &str, body: &[u8]| post(peer, call, body).body;
     let archive = call(&source.peers[0], &format!("dag/export?arg={file}"), b"");
     // The nodes cannot fetch from each other, so the second has only what it was sent.
     let mut cluster = Cluster::with(2, |n, config| {

@@ -71,6 +71,20 @@ fn whatever_replaces_a_private_file_is_private() {
 }
 
 #[test]
+fn a_file_that_is_deleted_and_written_again_is_private_from_its_first_commit() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    board.put("diary", "one");
+    board.runs("private diary; public --all; rm diary");
+    // Unlike the drive, this call makes no second commit that joins the two files.
+    crate::pins::acknowledgements::post(board, "files/write?arg=/diary&create=true", b"two");
+    let status = |cid: &String| get(board, &format!("/ipfs/{cid}?format=raw")).status;
+    let (diary, open) = (board.does(&["ls", "--cid", "diary"]), board.put("open", "three"));
+    becomes(200, || status(&open));
+    assert_eq!(status(&diary), 404);
+}
+
+#[test]
 fn a_private_mark_passes_on_from_a_restored_version_and_from_the_files_of_a_folder() {
     let home = home(&json!({}));
     let board = &home.peers[0];

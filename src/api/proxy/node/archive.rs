@@ -9,12 +9,13 @@ use super::dag::Slash;
 use super::reply::Reply;
 use super::upload::Files;
 use super::{path, Node};
+use crate::rest::add::WarningHeaders;
 use crate::serving::walk::BlockWalk;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::PinMode;
+use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_files::{BlockGuard, PinView};
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{car, Block, Ipfs, Lease};
@@ -94,6 +95,7 @@ struct DagImport {
     totals: bool,
     roots: Vec<Cid>,
     stats: Stats,
+    warnings: WarningHeaders,
     /// Protects the imported blocks from garbage collection until they are pinned.
     _lease: Option<Lease>,
 }
@@ -114,7 +116,7 @@ impl DagImport {
         }
         if let Some(root) = self.roots.pop() {
             let pinned = pin(self.blocks.clone(), self.pins.clone(), root).await;
-            return Ok(Some(Line::Root(Root::new(&root, pinned))));
+            return Ok(Some(Line::Root(Root::new(&root, pinned.map(|short| self.warnings.note(short))))));
         }
         if !std::mem::take(&mut self.totals) {
             return Ok(None);
@@ -174,10 +176,10 @@ async fn store(ipfs: Arc<dyn Ipfs>, batch: Vec<Block>) -> Result<()> {
 }
 
 /// Pins a root in the cluster, if all of it is here.
-async fn pin(blocks: Arc<dyn BlockGetter>, pins: PinView, root: Cid) -> Result<()> {
+async fn pin(blocks: Arc<dyn BlockGetter>, pins: PinView, root: Cid) -> Result<Option<Shortfall>> {
     let mut walk = BlockWalk::new(blocks, root);
     while walk.next().await.map_err(|(_, error)| error)?.is_some() {}
-    pins.pin_local_content(root, PinMode::Recursive).await.map(drop)
+    pins.pin_local_content(root, PinMode::Recursive).await
 }
 
 pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
@@ -199,6 +201,7 @@ pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> 
         totals: call.flag("stats", false),
         roots: Vec::new(),
         stats: Stats { blocks: 0, bytes: 0 },
+        warnings: node.warnings.clone(),
         _lease: pin.then(|| embedded.lease_all_puts()),
     };
     let lines = stream::try_unfold(import, |mut import| async move {

@@ -42,9 +42,11 @@ pub(super) mod upload;
 
 use crate::http::access_control::principal;
 use crate::http::{Request, Response};
+use crate::rest::add::WarningHeaders;
 use call::{Form, NodeCall};
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::ContentPath;
 use pinfold_cluster::Cluster;
 use pinfold_files::Files;
 use pinfold_ipfs::embedded::EmbeddedNode;
@@ -72,6 +74,7 @@ struct Node {
     tree: Files,
     ipfs: Arc<dyn Ipfs>,
     addresses: Addresses,
+    warnings: WarningHeaders,
 }
 
 impl Node {
@@ -91,9 +94,11 @@ pub(super) async fn answer(cluster: &Cluster, addresses: &Addresses, request: Re
         Err(response) => return *response,
     };
     let (text, deadline) = (call.text, call.deadline);
-    let done = reply::within(deadline, dispatch(cluster, tree, addresses, call, form)).await;
+    let warnings = WarningHeaders::default();
+    let done =
+        reply::within(deadline, dispatch(cluster, tree, addresses, warnings.clone(), call, form)).await;
     match done {
-        Ok(reply) => reply.response(text, deadline).await,
+        Ok(reply) => warnings.mark(reply.response(text, deadline).await),
         Err(error) => reply::failure(&error),
     }
 }
@@ -102,6 +107,7 @@ async fn dispatch(
     cluster: &Cluster,
     tree: Files,
     addresses: &Addresses,
+    warnings: WarningHeaders,
     mut call: NodeCall,
     form: Form,
 ) -> Result<Reply> {
@@ -112,7 +118,10 @@ async fn dispatch(
     }
     // Check access again, since some arguments may have come in the body.
     let ipfs = tree.ipfs_for(&call.args).await?;
-    let node = &Node { cluster: cluster.clone(), tree, ipfs, addresses: addresses.clone() };
+    for path in call.args.iter().flat_map(|text| ContentPath::parse(text)) {
+        tree.check_path(&path).await?;
+    }
+    let node = &Node { cluster: cluster.clone(), tree, ipfs, addresses: addresses.clone(), warnings };
     match call.command.does {
         CommandAction::Refuse(sentence) => Err(Error::invalid(sentence)),
         CommandAction::List => Ok(Reply::nothing()),

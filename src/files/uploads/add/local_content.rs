@@ -4,19 +4,22 @@ use super::BlockUpload;
 use crate::FileService;
 use cid::Cid;
 use pinfold_base::error::{Kind, Result};
-use pinfold_base::types::PinMode;
+use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_ipfs::copy_dag;
 use pinfold_peer::pins::options::PinOptions;
-use pinfold_state::Pin;
 use std::sync::Arc;
 
 impl FileService {
     /// This peer keeps a copy if it may hold any. A pin that is there already keeps its options.
-    pub(crate) async fn pin_local_content(self: &Arc<Self>, cid: Cid, uploaded: PinMode) -> Result<Pin> {
+    pub(crate) async fn pin_local_content(
+        self: &Arc<Self>,
+        cid: Cid,
+        uploaded: PinMode,
+    ) -> Result<Option<Shortfall>> {
         self.local.check_writable()?;
         let mut options = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
         if self.local.holder_ids().len() < 2 {
-            return self.pins.pin(cid, self.pins.options_of(&cid, options)?).await;
+            return self.pins.pin(cid, self.pins.options_of(&cid, options)?).await.map(|_| None);
         }
         if let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.allocations.is_empty()) {
             options.user_allocations = pin.allocations;
@@ -35,8 +38,9 @@ impl FileService {
         }
         let (placed, pending) = upload.finish(cid).await?;
         options.user_allocations = placed.allocations;
-        let pin = self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
+        self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
+        let shortfall = pending.shortfall;
         pending.done();
-        Ok(pin)
+        Ok(shortfall)
     }
 }

@@ -7,6 +7,7 @@ use crate::FileService;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime::boxed;
+use pinfold_base::types::Shortfall;
 use pinfold_ipfs::copy_dag;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_state::tree::{Lookup as _, Node, ReplicationFactors, Tree};
@@ -32,6 +33,15 @@ impl MergeNeeds {
         self.copies = self.copies.into_iter().chain(copies).reduce(ReplicationFactors::highest);
         self.min_boards = self.min_boards.max(min_boards.unwrap_or(0));
         Ok(())
+    }
+
+    /// Tells if too few boards can take the copies that some of the places want.
+    pub fn shortfall(&self, service: &FileService) -> Option<Shortfall> {
+        let ReplicationFactors(replication_min, replication_max) = self.copies?;
+        let wanted =
+            service.needs(&PinOptions { replication_min, replication_max, ..PinOptions::default() }).wanted;
+        let boards = service.metrics.candidates().len();
+        (boards < wanted).then_some(Shortfall { boards, wanted })
     }
 
     /// Raises the copies of the upload's pin, and sends its blocks again if more boards must have them first.

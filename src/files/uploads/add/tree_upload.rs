@@ -168,11 +168,12 @@ impl TreeUpload {
             )
             .await?;
         }
+        let shortfall = self.merge_needs.shortfall(service);
         let sent_again = std::mem::take(&mut self.merge_needs).meet(service, &mut pin, add).await?;
         ops.extend(self.files.claim_ops(&pin)?);
         let mut placed = self.files.insert_subtree(ops, subtree, &self.target, true).await?;
+        placed.shortfall = sent_again.as_ref().and_then(|pending| pending.shortfall).or(shortfall);
         if let Some(pending) = sent_again {
-            placed.shortfall = pending.shortfall;
             pending.done();
         }
         self.pictures.extend(may_need_thumbnail(&placed.entry).then_some(placed.entry.id));
