@@ -25,10 +25,12 @@ use futures::stream::StreamExt;
 use hyper::header::{self as names, HeaderMap, HeaderValue};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::input::{content::ContentPath, percent, raw};
+use pinfold_base::input::{percent, raw};
+use pinfold_base::runtime::boxed;
 use pinfold_files::{Files, PictureOwner};
 use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
+use pinfold_ipfs::Ipfs;
 use std::sync::Arc;
 
 const CACHE_FOREVER: &str = "public, max-age=29030400, immutable";
@@ -57,11 +59,20 @@ pub(super) struct GatewayRequest<'r> {
 struct ResolvedContent<'r> {
     files: &'r Files,
     request: &'r GatewayRequest<'r>,
+    /// Whether paths below the root can lead to private files.
+    is_guarded: bool,
     requested: FormatRequest,
     blocks: Arc<BlockReader>,
     /// Reads only locally stored blocks.
     local: Arc<BlockReader>,
     found: ResolvedNode,
+}
+
+enum BlockSource {
+    Public(Arc<dyn BlockGetter>),
+    Node(Arc<dyn Ipfs>),
+    /// See [`VisibleBlocks`].
+    Visible,
 }
 
 impl Gateway {
@@ -72,22 +83,37 @@ impl Gateway {
         request: &GatewayRequest<'_>,
     ) -> Result<Response, GatewayError> {
         let root = request.path.root;
-        let public =
-            if self.is_public { Some(self.cluster.network().public_blocks(&root).await?) } else { None };
-        let ipfs = match public {
-            Some(_) => None,
-            None => {
-                match files.ipfs_at(&ContentPath { names: request.path.names.clone(), ..root.into() }).await {
-                    Err(error) if error.kind() == Kind::Forbidden && files.principal().is_anonymous() => None,
-                    allowed => Some(allowed?),
-                }
+        if self.is_public {
+            let blocks = self.cluster.network().public_blocks(&root).await?;
+            return self.serve_from(BlockSource::Public(blocks), files, memory, request).await;
+        }
+        let served = match files.ipfs_for(&[root.to_string()]).await {
+            Ok(ipfs) => self.serve_from(BlockSource::Node(ipfs), files, memory, request).await,
+            Err(error) => Err(error.into()),
+        };
+        match served {
+            Err(error) if error.status == StatusCode::FORBIDDEN && files.principal().is_anonymous() => {
+                self.serve_from(BlockSource::Visible, files, memory, request).await
             }
+            served => served,
+        }
+    }
+
+    #[boxed]
+    async fn serve_from(
+        &self,
+        source: BlockSource,
+        files: &Files,
+        memory: &RequestMemory,
+        request: &GatewayRequest<'_>,
+    ) -> Result<Response, GatewayError> {
+        let reader = |fetch| match &source {
+            BlockSource::Public(blocks) => Ok(blocks.clone()),
+            BlockSource::Node(ipfs) => ipfs.block_reader(fetch),
+            BlockSource::Visible => Ok(Arc::new(VisibleBlocks { files: files.clone(), fetch }) as _),
         };
-        let reader = |fetch| match (&public, &ipfs) {
-            (Some(public), _) => Ok(public.clone()),
-            (None, Some(ipfs)) => ipfs.block_reader(fetch),
-            (None, None) => Ok(Arc::new(VisibleBlocks { files: files.clone(), fetch }) as _),
-        };
+        let reads_any_block = matches!(source, BlockSource::Node(_));
+        let is_guarded = reads_any_block && files.guards_below(&request.path.root).await?;
         let requested = FormatRequest::of(request.query, request.headers);
         let cached = request.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let only_here = cached.is_some_and(|value| value.contains("only-if-cached"));
@@ -98,11 +124,13 @@ impl Gateway {
         }
         let local = BlockReader::of(reader(false)?, self.limit, memory);
         let response = match follow(blocks.clone(), &request.path).await {
-            Ok(found) => ResolvedContent { files, request, requested, blocks, local, found }.answer().await,
+            Ok(found) => {
+                ResolvedContent { files, is_guarded, request, requested, blocks, local, found }.answer().await
+            }
             Err(error)
                 if error.kind() == Kind::NotFound && request.origin.is_some() && requested.form.is_none() =>
             {
-                let redirected = redirected(files, request, &blocks, local).await?;
+                let redirected = redirected(files, is_guarded, request, &blocks, local).await?;
                 redirected.ok_or_else(|| unresolved(&request.path, &error))
             }
             Err(error) => Err(unresolved(&request.path, &error)),
@@ -110,7 +138,7 @@ impl Gateway {
         Ok(while_readable(
             response,
             files.clone(),
-            Vec::from_iter(ipfs.map(|_| request.path.root.to_string())),
+            Vec::from_iter(reads_any_block.then(|| request.path.root.to_string())),
         )?)
     }
 }
@@ -118,6 +146,7 @@ impl Gateway {
 /// Applies the site's `_redirects` rules to a path that does not exist.
 async fn redirected(
     files: &Files,
+    is_guarded: bool,
     request: &GatewayRequest<'_>,
     blocks: &Arc<BlockReader>,
     local: Arc<BlockReader>,
@@ -154,6 +183,7 @@ async fn redirected(
     let request = GatewayRequest { path, address, headers, ..request.clone() };
     let mut response = ResolvedContent {
         files,
+        is_guarded,
         request: &request,
         requested: FormatRequest::default(),
         blocks: blocks.clone(),
@@ -199,8 +229,18 @@ impl GatewayRequest<'_> {
 }
 
 impl ResolvedContent<'_> {
+    async fn check_rights(&self, cid: Cid) -> Result<()> {
+        if self.is_guarded {
+            self.files.check_found(cid).await?;
+        }
+        Ok(())
+    }
+
     async fn answer(&self) -> Result<Response, GatewayError> {
         let (request, found) = (self.request, &self.found);
+        if found.cid != request.path.root {
+            self.check_rights(found.cid).await?;
+        }
         if !found.rest.is_empty() {
             let path = request.path.to_string();
             let inside: String = found.rest.iter().map(|name| format!("/{}", name.to_str_lossy())).collect();
@@ -267,6 +307,7 @@ impl ResolvedContent<'_> {
         }
         match unixfs::child(&*self.blocks, &cid, node, b"index.html".into()).await {
             Ok(index) => {
+                self.check_rights(index).await?;
                 let node = Node::load(&*self.blocks, &index).await?;
                 self.file(index, node, &format!("\"{cid}\""), Some("index.html".into())).await
             }

@@ -83,15 +83,16 @@ impl Rest {
             let archive = car::salvage(self.files(call), target.root, &call.memory).await?;
             return Ok(labelled(Response::new(streamed(archive, None)), CAR));
         }
-        let ipfs = self.files(call).ipfs_at(&target.path).await?;
-        match self
-            .content_at(
-                call,
-                BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS_TIMEOUT, &call.memory),
-                &target.path,
-            )
-            .await
-        {
+        let files = self.files(call);
+        let ipfs = files.ipfs_for(&[target.root.to_string()]).await?;
+        let blocks = BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS_TIMEOUT, &call.memory);
+        let served = async {
+            if !target.path.names.is_empty() && files.guards_below(&target.root).await? {
+                files.check_found(unixfs::resolve(&*blocks, &target.path).await?).await?;
+            }
+            self.content_at(call, blocks, &target.path).await
+        };
+        match served.await {
             Err(error) => self.unread(error),
             found => found,
         }

@@ -105,7 +105,7 @@ pub struct ContentHealth {
     pub failed: NamedPinTally,
     /// Whether the scan covered all pins and all connected boards within its time limit.
     pub complete: bool,
-    /// The names of the connected boards that did not answer. Pins that depend on their copies are in none of
+    /// The names of the connected boards that did not answer. Pins that depend on their answers are in none of
     /// the groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unanswered: Vec<String>,
@@ -285,7 +285,11 @@ impl HealthService {
                 if is_hopeless(copies, Duration::from_secs(age)) {
                     self.local.find(&cid)?.iter().for_each(|pin| health.failed.add(pin));
                 }
-                if has_late_holder {
+                // Only all boards together can tell a lost pin from one that was never fetched.
+                let may_be_unfetched = !late.is_empty()
+                    && copies.judge() == CopyVerdict::Lost
+                    && !self.local.tree().has_files(&cid)?;
+                if has_late_holder || may_be_unfetched {
                     continue;
                 }
                 let verdict = if lost.contains(&cid) { CopyVerdict::Lost } else { copies.judge() };

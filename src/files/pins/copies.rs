@@ -134,17 +134,25 @@ impl Files {
         if !self.exceeds_sample(node) {
             return self.sampled_summary(node).await;
         }
-        let mut worst = None;
+        let (mut worst, mut is_settled) = (None, true);
         self.visit_copies(node, &mut |copies| {
             let summary = match copies {
                 PinCopies::Counted(summary) => summary,
                 PinCopies::Unpinned => self.assumed_summary(RequestStatus::Failed),
-                PinCopies::Unsettled => self.assumed_summary(RequestStatus::Queued),
+                PinCopies::Unsettled => {
+                    is_settled = false;
+                    return;
+                }
             };
             worst = worst_of(worst.into_iter().chain([summary]));
         })
         .await?;
-        Ok(worst.unwrap_or_else(|| self.assumed_summary(RequestStatus::Pinned)))
+        let best_status = if is_settled { RequestStatus::Pinned } else { RequestStatus::Queued };
+        let mut worst = worst.unwrap_or_else(|| self.assumed_summary(best_status));
+        if worst.status == RequestStatus::Pinned {
+            worst.status = best_status;
+        }
+        Ok(worst)
     }
 
     /// Like [`Files::replica_summary`], but quick enough for a listing, because it goes by a folder's first entries.

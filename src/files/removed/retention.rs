@@ -243,8 +243,8 @@ impl Files {
                 && now.has_passed(&node, MIN_EVICTION_AGE)
                 // Its folder may have been moved under this quota since the moves were read.
                 && !self.has_moved_since(origin.folder, began)?;
-            let is_too_old = (default.is_certain || node.terms.retention.keep.is_some())
-                && now.has_passed(&node, self.kept_for(&origin, &node)?);
+            let knows_time = default.is_certain || node.terms.retention.keep.is_some();
+            let is_too_old = knows_time && now.has_passed(&node, self.kept_for(&origin, &node)?);
             // The entry was removed by a board whose clock was unset. Stamp it with the current time.
             if origin.at < EARLIEST_REMOVAL && crate::now() >= EARLIEST_REMOVAL {
                 self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])
@@ -256,7 +256,9 @@ impl Files {
                     *used = used.saturating_sub(node.size);
                 }
                 self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
-            } else if let Some(keep) = self.raised_keep(&origin, &node)?.filter(|_| records_raises) {
+            } else if let Some(keep) =
+                self.raised_keep(&origin, &node)?.filter(|_| records_raises && knows_time)
+            {
                 // Otherwise moving the folder, or shortening its time again, would take the raise back.
                 self.push(&mut batch, vec![Op::Set(node.id, EntrySetting::KeptFor(keep))]).await?;
             }

@@ -7,7 +7,6 @@ use crate::Files;
 use bytes::Bytes;
 use cid::{Cid, Hash};
 use futures::TryStreamExt as _;
-use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime::boxed;
 use pinfold_base::spill::FingerprintSet;
 use pinfold_base::types::PinMode;
@@ -15,7 +14,7 @@ use pinfold_base::{runtime, Error, Kind, Result};
 use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::{DataType, PbNode, UnixFs};
-use pinfold_ipfs::unixfs::{self, links_of, may_link, BlockGetter};
+use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
 use pinfold_state::tree::{Lookup as _, Viewer, ROOT};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -169,9 +168,14 @@ impl Files {
         self.service.local.ipfs().block_reader(false)
     }
 
-    /// Whether the viewer certainly sees all that is below a CID. A folder's pin outlasts the moves of its files.
-    fn sees_all_below(&self, root: &Cid) -> Result<bool> {
-        let Some(pin) = self.service.local.find(root)? else { return Ok(false) };
+    /// Whether what a path below this CID leads to needs [`Files::check_found`]. A folder's CID, and even its pin,
+    /// outlast the move of a file into a private folder.
+    #[boxed]
+    pub async fn guards_below(&self, root: &Cid) -> Result<bool> {
+        if !may_link(root) || !self.guards_links().await? {
+            return Ok(false);
+        }
+        let Some(pin) = self.service.local.find(root)? else { return Ok(true) };
         let mut sees_folder = false;
         // A changed folder has many entries to go through, so the first one decides.
         self.tree.any_user(root, |path| {
@@ -179,30 +183,15 @@ impl Files {
                 && self.principal.sees(self.tree.access(&path)?.as_ref());
             Ok(true)
         })?;
-        Ok(sees_folder || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?)
+        Ok(!(sees_folder || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?))
     }
 
-    /// Refuses a path to a private file below the former CID of the folder that it was moved out of.
+    /// Refuses a private file or folder that a path has led to.
     #[boxed]
-    pub async fn check_path(&self, path: &ContentPath) -> Result<()> {
-        let Some(root) = path.root_cid().filter(|_| !path.names.is_empty()) else { return Ok(()) };
-        if !self.guards_links().await? || self.sees_all_below(&root)? {
-            return Ok(());
-        }
-        for asks_boards in [false, true] {
-            let blocks = self.stored_blocks(&stored_links(vec![root]), asks_boards).await?;
-            match unixfs::resolve(&*blocks, path).await {
-                Ok(found) => {
-                    let files = self.clone();
-                    let (suspects, _) = runtime::unblock(move || files.sort_links(vec![found])).await?;
-                    return self.check_suspects(suspects).await;
-                }
-                // The caller's own read meets the same error, and reports it in the words of its API.
-                Err(error) if error.kind().is_deterministic() => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
+    pub async fn check_found(&self, found: Cid) -> Result<()> {
+        let files = self.clone();
+        let (suspects, _) = runtime::unblock(move || files.sort_links(vec![found])).await?;
+        self.check_suspects(suspects).await
     }
 
     /// Refuses the CID of a folder whose files are mostly private. The state does not know the CIDs that

@@ -6,7 +6,6 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use parking_lot::MutexGuard;
 use pinfold_base::error::Result;
-use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::BlockGetter;
@@ -53,13 +52,6 @@ impl Files {
             self.check_unpinned_folder(cid).await?;
         }
         Ok(self.service.local.ipfs().clone())
-    }
-
-    /// The IPFS node, for a request that reads a path.
-    #[boxed]
-    pub async fn ipfs_at(&self, path: &ContentPath) -> Result<Arc<dyn Ipfs>> {
-        let ipfs = self.ipfs_for(&Vec::from_iter(path.root_cid().map(|root| root.to_string()))).await?;
-        self.check_path(path).await.map(|()| ipfs)
     }
 
     /// As [`Files::check_named`], but also for what is inside uploaded folders. That can take a walk through

@@ -113,8 +113,25 @@ impl Files {
         .await
     }
 
-    /// Marks the pin of a file that takes the place of a private one that was just deleted. The two are joined only
-    /// by a later commit, which may never come.
+    /// The file that has left a place within `span`. Renames are many, so they are searched only where it matters.
+    fn predecessor(&self, folder: EntryId, name: &str, span: Duration) -> Result<Option<Node>> {
+        let deleted =
+            recent_removals(&self.tree, span)?.into_iter().rfind(|old| was_deleted_at(old, folder, name));
+        if deleted.is_some() || !self.service.network.may_share_everything() {
+            return Ok(deleted);
+        }
+        let (from, mut renamed) = (self.applied_index().saturating_sub(RECENT_MOVES as u64), None);
+        for moved in self.tree.moves_from(from).take(RECENT_MOVES) {
+            let MoveRecord { id, former, .. } = moved?;
+            if former.folder == folder && former.name == name && former.left_at() >= ago(span) {
+                renamed = Some(id);
+            }
+        }
+        Ok(renamed.map(|id| self.tree.node(id)).transpose()?.flatten().filter(has_versions))
+    }
+
+    /// Marks the pin of a file that takes the place of a private one that was just deleted or renamed. The two are
+    /// joined only by a later commit, which may never come.
     pub(crate) fn mark_if_resaved(
         &self,
         pin: &mut Pin,
@@ -122,11 +139,10 @@ impl Files {
         upload: Duration,
     ) -> Result<()> {
         let Some(name) = &target.name else { return Ok(()) };
-        let removed = recent_removals(&self.tree, DELETED_WITHIN + upload)?;
-        let Some(old) = removed.iter().rfind(|old| was_deleted_at(old, target.folder, &name.text)) else {
+        let Some(old) = self.predecessor(target.folder, &name.text, DELETED_WITHIN + upload)? else {
             return Ok(());
         };
-        if self.keeper_of(old)?.is_some_and(|old| old.mark() == Some(false))
+        if self.keeper_of(&old)?.is_some_and(|old| old.mark() == Some(false))
             && !self.service.local.find(&pin.cid)?.is_some_and(|own| is_shared_already(&own, &self.tree))
         {
             pin.set_mark(Some(false));

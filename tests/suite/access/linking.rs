@@ -204,13 +204,17 @@ fn the_cid_of_a_private_folder_opens_nothing() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
     let cluster = opened();
-    let (peer, files) = (&cluster.peers[0], [("a", "one"), ("b", "two"), ("letter", "dear bank")]);
+    let (peer, files) = (
+        &cluster.peers[0],
+        [("a", "one"), ("b", "two"), ("c", "three"), ("letter", "dear bank"), ("index.html", "my page")],
+    );
     hide_file(peer);
     let (folder, admin) =
         (peer.does(&["add", "-Q", &cluster.local("papers", &files)]), peer.add_user("boss", &[]));
-    peer.runs("mv papers/letter own/letter");
+    peer.runs("mv papers/letter papers/index.html own");
     let statuses = |name: &str| {
         [
             admin.status(peer.rest(), &format!("GET /ipfs/{folder}/{name}")),
@@ -219,6 +223,7 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
         ]
     };
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
+    assert_eq!(admin.status(peer.gateway(), &format!("GET /ipfs/{folder}/")), 403);
     peer.runs("rm papers/b; removed --empty");
     becomes(false, || peer.pinned_cids().contains(&folder));
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);

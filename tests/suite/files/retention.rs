@@ -363,6 +363,10 @@ fn a_board_that_raises_its_retention_time_is_obeyed_at_once_and_while_it_is_off(
     leader.stop();
     leader.start(&["daemon"]);
     assert_eq!(left_after_expiry(leader), ["note"]);
+    leader.runs("keep / 1s");
+    leader.put("later", "removed after the change");
+    leader.runs("rm later");
+    becomes(["note"], || left_after_expiry(leader));
 }
 
 #[test]

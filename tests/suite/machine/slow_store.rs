@@ -72,6 +72,7 @@ fn a_board_votes_and_reports_while_its_store_opens_and_keeps_its_copies() {
 fn a_store_that_is_opening_holds_back_no_alert_about_another_board() {
     let webhook = crate::commands::notices::Webhook::start();
     let mut cluster = Cluster::with(2, |n, config| {
+        config["ipfs_connector"]["embedded"]["pin_timeout"] = json!("1s");
         if n == 0 {
             config["notifications"] = json!({ "webhook": webhook.url, "delay": "1s" });
         }
@@ -84,8 +85,14 @@ fn a_store_that_is_opening_holds_back_no_alert_about_another_board() {
         "the only copy",
         &["--rmin=1", "--rmax=1", "--allocations", &other.id(), "--wait"],
     );
+    other.json(
+        "POST",
+        &format!("/pins/{}?replication-min=1&replication-max=1&user-allocations={}", cid_of(1), other.id()),
+    );
+    other.wait_status(&cid_of(1), "pin_error", 1);
     wait_for_progress(&restart_asleep(slow, &disk), 1);
     becomes(json!(["p1"]), || other.json("GET", "/health/content")["unanswered"].take());
+    assert_eq!(other.json("GET", "/health/content")["lost"]["count"], 0, "nobody ever had that pin");
     crate::support::damage::overwrite(&other.folder.join("ipfs"), b"the only copy");
     other.ctl(&["scrub"]);
     webhook.wait_for("lost begun");

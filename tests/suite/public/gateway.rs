@@ -71,7 +71,7 @@ fn whatever_replaces_a_private_file_is_private() {
 }
 
 #[test]
-fn a_file_that_is_deleted_and_written_again_is_private_from_its_first_commit() {
+fn a_file_that_is_deleted_or_renamed_and_written_again_is_private_from_its_first_commit() {
     let home = home(&json!({}));
     let board = &home.peers[0];
     board.put("diary", "one");
@@ -79,9 +79,11 @@ fn a_file_that_is_deleted_and_written_again_is_private_from_its_first_commit() {
     // Unlike the drive, this call makes no second commit that joins the two files.
     crate::pins::acknowledgements::post(board, "files/write?arg=/diary&create=true", b"two");
     let status = |cid: &String| get(board, &format!("/ipfs/{cid}?format=raw")).status;
-    let (diary, open) = (board.does(&["ls", "--cid", "diary"]), board.put("open", "three"));
+    let diary = board.does(&["ls", "--cid", "diary"]);
+    board.runs("mv diary diary~");
+    let (saved, open) = (board.put("diary", "three"), board.put("open", "four"));
     becomes(200, || status(&open));
-    assert_eq!(status(&diary), 404);
+    assert_eq!([&diary, &saved].map(status), [404; 2]);
 }
 
 #[test]

@@ -78,6 +78,19 @@ struct Node {
 }
 
 impl Node {
+    /// Refuses arguments that lead to private files.
+    async fn check_paths(&self, call: &NodeCall) -> Result<()> {
+        for text in call.args.iter().take(call.command.does.content_paths()) {
+            let path = ContentPath::parse(text).ok().filter(|path| !path.names.is_empty());
+            let Some(root) = path.and_then(|path| path.root_cid()) else { continue };
+            if self.tree.guards_below(&root).await? {
+                let found = path::resolve(&*self.embedded()?.reader(call.offline), text).await?;
+                self.tree.check_found(found.cid).await?;
+            }
+        }
+        Ok(())
+    }
+
     fn embedded(&self) -> Result<EmbeddedNode> {
         self.ipfs.embedded().ok_or_else(|| match self.ipfs.away() {
             Some(away) => Error::unavailable(away.cause),
@@ -118,10 +131,8 @@ async fn dispatch(
     }
     // Check access again, since some arguments may have come in the body.
     let ipfs = tree.ipfs_for(&call.args).await?;
-    for path in call.args.iter().flat_map(|text| ContentPath::parse(text)) {
-        tree.check_path(&path).await?;
-    }
     let node = &Node { cluster: cluster.clone(), tree, ipfs, addresses: addresses.clone(), warnings };
+    node.check_paths(&call).await?;
     match call.command.does {
         CommandAction::Refuse(sentence) => Err(Error::invalid(sentence)),
         CommandAction::List => Ok(Reply::nothing()),
