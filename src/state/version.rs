@@ -111,8 +111,8 @@ pub const PRIVATE_SUCCESSORS: u16 = 25;
 /// from the files of a replaced folder.
 pub const ENDING_LINKS: u16 = 26;
 
-/// From this version on, a mirror's files record which of the source's files they are, and an entry that gets
-/// another pin keeps its private mark.
+/// From this version on, a mirror's files record which of the source's files they are, an entry that gets
+/// another pin keeps its private mark, and an item in Removed can get a least retention time.
 pub const SOURCE_IDENTITIES: u16 = 27;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they

@@ -37,6 +37,8 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_PROBLEM: usize = 1_024;
 /// Begins the problem of a mirror with a network, if trying again will not help.
 pub(super) const REFUSED: &str = "refused: ";
+/// Stands between a refusal and the latest other failure.
+const SINCE_THEN: &str = "; since then: ";
 const DAMAGED: &str =
     "the version is damaged or cut off, so the mirror stays as it is: the next trip or attempt sends the rest again";
 /// A confirmation is recorded at least this often, in seconds. Recording every poll would wear the card.
@@ -194,7 +196,7 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
     #[boxed]
     pub async fn judge(&mut self, offered: &OfferedVersion) -> Result<Option<UpdateOutcome>> {
         let unread = damaged_record(crc32fast::hash(&offered.record));
-        if self.mirror.problem.as_ref().is_some_and(|problem| problem.ends_with(&unread)) {
+        if self.mirror.problem.as_ref().is_some_and(|problem| problem.contains(&unread)) {
             self.commit(&[], &|mirror| mirror.problem = None).await?;
         }
         if is_older(&offered.resolution, &self.mirror.resolution)? {
@@ -379,9 +381,11 @@ limit is {}: raise the limit, or delete its files in Removed", humanize::bytes(b
         let problem = &[if is_refusal && has_network { REFUSED } else { "" }, problem].concat();
         let note = |mirror: &mut Mirror| {
             // An outage is normal for some sites, and must not hide a refusal.
-            if is_refusal || !mirror.problem.as_ref().is_some_and(|known| known.starts_with(REFUSED)) {
-                mirror.problem = Some(cut(problem, MAX_PROBLEM).to_owned());
-            }
+            let known = mirror.problem.as_deref().filter(|known| !is_refusal && known.starts_with(REFUSED));
+            let refusal = known.and_then(|known| known.split(SINCE_THEN).next());
+            let text =
+                refusal.map_or_else(|| problem.clone(), |refusal| [refusal, SINCE_THEN, problem].concat());
+            mirror.problem = Some(cut(&text, MAX_PROBLEM).to_owned());
             Ok(())
         };
         if let Err(error) = self.service.change_record(self.id, &[], &note).await {

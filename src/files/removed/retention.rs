@@ -122,6 +122,23 @@ impl Files {
         Ok(keep.filter(|keep| Duration::from_secs(*keep) > self.or_default(node.terms.retention.keep)))
     }
 
+    /// Records a raise, which moving the folder or shortening its time again would otherwise take back. If an
+    /// entry's time is not known, the raise must not take its place.
+    fn unrecorded_raise(
+        &self,
+        origin: &RemovalOrigin,
+        node: &Node,
+        knows_time: bool,
+    ) -> Result<Option<EntrySetting>> {
+        let Some(keep) = self.raised_keep(origin, node)? else { return Ok(None) };
+        Ok(if knows_time {
+            self.tree.speaks(version::PRIVATE_SUCCESSORS)?.then_some(EntrySetting::KeptFor(keep))
+        } else {
+            (Some(keep) > node.terms.longest_keep && self.tree.speaks(version::SOURCE_IDENTITIES)?)
+                .then_some(EntrySetting::KeptAtLeast(keep))
+        })
+    }
+
     pub fn kept_until(&self, origin: &RemovalOrigin, node: &Node) -> Result<Timestamp> {
         Ok(Timestamp::from_unix_nanos(origin.at).plus(self.kept_for(origin, node)?))
     }
@@ -187,7 +204,6 @@ impl Files {
         }
         let (default, began) = (self.default_retention(), self.tree.0.applied().index);
         let kept = if default.is_certain { default.versions as usize } else { usize::MAX };
-        let records_raises = self.tree.speaks(version::PRIVATE_SUCCESSORS)?;
         let now = RetentionClock {
             marks: self.marks(ages).await?,
             wall: self.service.local.confirmed_time().await?,
@@ -256,11 +272,8 @@ impl Files {
                     *used = used.saturating_sub(node.size);
                 }
                 self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
-            } else if let Some(keep) =
-                self.raised_keep(&origin, &node)?.filter(|_| records_raises && knows_time)
-            {
-                // Otherwise moving the folder, or shortening its time again, would take the raise back.
-                self.push(&mut batch, vec![Op::Set(node.id, EntrySetting::KeptFor(keep))]).await?;
+            } else if let Some(raise) = self.unrecorded_raise(&origin, &node, knows_time)? {
+                self.push(&mut batch, vec![Op::Set(node.id, raise)]).await?;
             }
         }
         self.commit(batch.take()).await

@@ -191,7 +191,8 @@ impl Files {
     pub async fn check_found(&self, found: Cid) -> Result<()> {
         let files = self.clone();
         let (suspects, _) = runtime::unblock(move || files.sort_links(vec![found])).await?;
-        self.check_suspects(suspects).await
+        self.check_suspects(suspects).await?;
+        self.check_unpinned_folder(found).await
     }
 
     /// Refuses the CID of a folder whose files are mostly private. The state does not know the CIDs that

@@ -113,17 +113,21 @@ impl Files {
         .await
     }
 
-    /// The file that has left a place within `span`. Renames are many, so they are searched only where it matters.
-    fn predecessor(&self, folder: EntryId, name: &str, span: Duration) -> Result<Option<Node>> {
-        let deleted =
-            recent_removals(&self.tree, span)?.into_iter().rfind(|old| was_deleted_at(old, folder, name));
+    /// The file that left a place just before an upload began. Renames are many, so they are searched only where it matters.
+    fn predecessor(&self, folder: EntryId, name: &str, upload: Duration) -> Result<Option<Node>> {
+        let deleted = recent_removals(&self.tree, DELETED_WITHIN + upload)?
+            .into_iter()
+            .rfind(|old| was_deleted_at(old, folder, name));
         if deleted.is_some() || !self.service.network.may_share_everything() {
             return Ok(deleted);
         }
         let (from, mut renamed) = (self.applied_index().saturating_sub(RECENT_MOVES as u64), None);
         for moved in self.tree.moves_from(from).take(RECENT_MOVES) {
             let MoveRecord { id, former, .. } = moved?;
-            if former.folder == folder && former.name == name && former.left_at() >= ago(span) {
+            if former.folder == folder
+                && former.name == name
+                && former.left_at() >= ago(RENAMED_WITHIN + upload)
+            {
                 renamed = Some(id);
             }
         }
@@ -139,7 +143,7 @@ impl Files {
         upload: Duration,
     ) -> Result<()> {
         let Some(name) = &target.name else { return Ok(()) };
-        let Some(old) = self.predecessor(target.folder, &name.text, DELETED_WITHIN + upload)? else {
+        let Some(old) = self.predecessor(target.folder, &name.text, upload)? else {
             return Ok(());
         };
         if self.keeper_of(&old)?.is_some_and(|old| old.mark() == Some(false))

@@ -322,9 +322,10 @@ impl<'d> TreeEditor<'d> {
         let is_open = |path: &NodePath| match setting {
             // A restore also sets these on entries in Removed.
             EntrySetting::MinBoards(_) | EntrySetting::Keep(_) | EntrySetting::Dormant(_) => true,
-            EntrySetting::Remnant(_) | EntrySetting::Emptied(_) | EntrySetting::KeptFor(_) => {
-                path.node.folder == REMOVED
-            }
+            EntrySetting::Remnant(_)
+            | EntrySetting::Emptied(_)
+            | EntrySetting::KeptFor(_)
+            | EntrySetting::KeptAtLeast(_) => path.node.folder == REMOVED,
             EntrySetting::Stay(_) => {
                 path.node.folder == REMOVED && path.node.terms.retention.charge.is_none()
             }
@@ -349,7 +350,9 @@ impl<'d> TreeEditor<'d> {
             EntrySetting::Keep(keep) | EntrySetting::Stay(Retention { keep, .. }) => {
                 self.note_keep(&mut path, keep)?
             }
-            EntrySetting::KeptFor(keep) => self.note_keep(&mut path, Some(keep))?,
+            EntrySetting::KeptFor(keep) | EntrySetting::KeptAtLeast(keep) => {
+                self.note_keep(&mut path, Some(keep))?
+            }
             _ => {}
         }
         let charge = match setting {
@@ -375,6 +378,9 @@ impl<'d> TreeEditor<'d> {
             (EntrySetting::Stay(stay), _) => entry.terms.retention = Retention { charge, ..stay },
             (EntrySetting::KeptFor(keep), _) => {
                 entry.terms.retention.keep = old.terms.retention.keep.max(Some(keep))
+            }
+            (EntrySetting::KeptAtLeast(keep), _) => {
+                entry.terms.longest_keep = old.terms.longest_keep.max(Some(keep))
             }
             (EntrySetting::Link(terms), _) => entry.terms.link = Some(terms),
             (EntrySetting::Remnant(remnant), _) => entry.terms.remnant = Some(remnant),

@@ -225,6 +225,8 @@ pub enum EntrySetting {
     CountedPreview(Option<(StoredCid, u32)>),
     /// Raises the seconds that an item stays in Removed. Needs [`version::PRIVATE_SUCCESSORS`].
     KeptFor(u64),
+    /// The same for an item that also stays for the default time. Needs [`version::SOURCE_IDENTITIES`].
+    KeptAtLeast(u64),
 }
 
 /// A change to the visible tree.
@@ -335,6 +337,7 @@ impl Op {
             Op::DeletedFiles(_) => version::RESTORED_DELETIONS,
             Op::ReplacesPrivate(_) => version::ENDING_LINKS,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
+            Op::Set(_, EntrySetting::KeptAtLeast(_)) => version::SOURCE_IDENTITIES,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
                 version::FORMER_ATTRIBUTES
             }

@@ -209,23 +209,35 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
     let cluster = opened();
     let (peer, files) = (
         &cluster.peers[0],
-        [("a", "one"), ("b", "two"), ("c", "three"), ("letter", "dear bank"), ("index.html", "my page")],
+        [
+            ("a", "one"),
+            ("b", "two"),
+            ("c", "three"),
+            ("d", "four"),
+            ("e", "five"),
+            ("f", "six"),
+            ("sub/will", "to my cat"),
+            ("letter", "dear bank"),
+            ("index.html", "my page"),
+        ],
     );
     hide_file(peer);
     let (folder, admin) =
         (peer.does(&["add", "-Q", &cluster.local("papers", &files)]), peer.add_user("boss", &[]));
-    peer.runs("mv papers/letter papers/index.html own");
+    peer.runs("mv papers/letter papers/index.html papers/sub own");
+    peer.put("own/sub/new", "changes the folder");
     let statuses = |name: &str| {
         [
             admin.status(peer.rest(), &format!("GET /ipfs/{folder}/{name}")),
             admin.status(peer.gateway(), &format!("GET /ipfs/{folder}/{name}")),
-            admin.status(peer.proxy(), &format!("POST /api/v0/cat?arg={folder}/{name}")),
+            admin.status(peer.proxy(), &format!("POST /api/v0/cat?arg={folder}/./{name}")),
         ]
     };
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
     assert_eq!(admin.status(peer.gateway(), &format!("GET /ipfs/{folder}/")), 403);
     peer.runs("rm papers/b; removed --empty");
     becomes(false, || peer.pinned_cids().contains(&folder));
+    assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}/sub?format=tar")), 403);
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
 }
 

@@ -367,6 +367,12 @@ fn a_board_that_raises_its_retention_time_is_obeyed_at_once_and_while_it_is_off(
     leader.put("later", "removed after the change");
     leader.runs("rm later");
     becomes(["note"], || left_after_expiry(leader));
+    for keep in ["520w", "1s"] {
+        leader.does(&["keep", "/", keep]);
+        left_after_expiry(leader);
+    }
+    leader.runs("peers rm p1");
+    assert_eq!(left_after_expiry(leader), ["note"], "the raise outlasts the other board's default");
 }
 
 #[test]

@@ -274,6 +274,7 @@ fn an_outage_does_not_hide_a_damaged_disk() {
         || boat.json("GET", "/overview")["attention"].to_string().contains("the last update of the mirror");
     assert!(boat.sync(&sites.stick).starts_with("failed") && is_reported());
     assert!(!boat.ctl(&["mirror", "update", "Charts"]).status.success() && is_reported());
+    assert!(boat.mirror()["problem"].to_string().contains("since then: cannot fetch"), "{}", boat.mirror());
     std::fs::write(&sites.parts()[0], whole).unwrap();
     assert!(boat.sync(&sites.stick) == "updated" && !is_reported());
 }

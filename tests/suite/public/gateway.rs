@@ -75,13 +75,14 @@ fn a_file_that_is_deleted_or_renamed_and_written_again_is_private_from_its_first
     let home = home(&json!({}));
     let board = &home.peers[0];
     board.put("diary", "one");
-    board.runs("private diary; public --all; rm diary");
+    board.put("letter", "dear bank");
+    board.runs("private diary; private letter; public --all; rm diary");
     // Unlike the drive, this call makes no second commit that joins the two files.
     crate::pins::acknowledgements::post(board, "files/write?arg=/diary&create=true", b"two");
     let status = |cid: &String| get(board, &format!("/ipfs/{cid}?format=raw")).status;
     let diary = board.does(&["ls", "--cid", "diary"]);
-    board.runs("mv diary diary~");
-    let (saved, open) = (board.put("diary", "three"), board.put("open", "four"));
+    board.runs("mv letter letter~");
+    let (saved, open) = (board.put("letter", "three"), board.put("open", "four"));
     becomes(200, || status(&open));
     assert_eq!([&diary, &saved].map(status), [404; 2]);
 }

@@ -46,7 +46,6 @@ use crate::rest::add::WarningHeaders;
 use call::{Form, NodeCall};
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::content::ContentPath;
 use pinfold_cluster::Cluster;
 use pinfold_files::Files;
 use pinfold_ipfs::embedded::EmbeddedNode;
@@ -81,10 +80,12 @@ impl Node {
     /// Refuses arguments that lead to private files.
     async fn check_paths(&self, call: &NodeCall) -> Result<()> {
         for text in call.args.iter().take(call.command.does.content_paths()) {
-            let path = ContentPath::parse(text).ok().filter(|path| !path.names.is_empty());
-            let Some(root) = path.and_then(|path| path.root_cid()) else { continue };
-            if self.tree.guards_below(&root).await? {
-                let found = path::resolve(&*self.embedded()?.reader(call.offline), text).await?;
+            // The command refuses what this cannot parse, or takes it for a path in the tree.
+            let Some(path) = path::Path::parse(text).ok().filter(|path| !path.segments.is_empty()) else {
+                continue;
+            };
+            if self.tree.guards_below(&path.root).await? {
+                let found = path::follow(&*self.embedded()?.reader(call.offline), path).await?;
                 self.tree.check_found(found.cid).await?;
             }
         }
