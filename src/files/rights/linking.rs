@@ -172,10 +172,15 @@ impl Files {
     /// outlast the move of a file into a private folder.
     #[boxed]
     pub async fn guards_below(&self, root: &Cid) -> Result<bool> {
-        if !may_link(root) || !self.guards_links().await? {
-            return Ok(false);
-        }
-        let Some(pin) = self.service.local.find(root)? else { return Ok(true) };
+        Ok(self.principal.viewer != Viewer::Board
+            && may_link(root)
+            && !self.sees_all_below(root)?
+            && self.guards_links().await?)
+    }
+
+    /// Whether a CID is that of a plain pin, or of an unchanged folder that the viewer sees.
+    fn sees_all_below(&self, root: &Cid) -> Result<bool> {
+        let Some(pin) = self.service.local.find(root)? else { return Ok(false) };
         let mut sees_folder = false;
         // A changed folder has many entries to go through, so the first one decides.
         self.tree.any_user(root, |path| {
@@ -183,7 +188,7 @@ impl Files {
                 && self.principal.sees(self.tree.access(&path)?.as_ref());
             Ok(true)
         })?;
-        Ok(!(sees_folder || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?))
+        Ok(sees_folder || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?)
     }
 
     /// Refuses a private file or folder that a path has led to.

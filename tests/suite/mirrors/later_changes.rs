@@ -230,9 +230,12 @@ fn assert_sharing_ends(replacing: &str) {
     sites.trip();
     let link = boat.json("POST", "/links?file=Charts/open&follow=true");
     let status = |name| {
-        boat.request("GET", &format!("{}/{name}", link["path"].as_str().unwrap().trim_end_matches('/')))
-            .unwrap()
-            .0
+        boat.request(
+            "GET",
+            &format!("{}/{name}", link["path"].as_str().expect("a path").trim_end_matches('/')),
+        )
+        .expect("an answer")
+        .0
     };
     harbour.put("Charts/open/news", "two");
     sites.trip();

@@ -117,7 +117,7 @@ pub(crate) fn post(peer: &Peer, call: &str, body: &[u8]) -> Answer {
     let part = vec![("Content-Disposition".into(), "form-data; name=\"file\"; filename=\"f\"".into())];
     let (kind, form) = multipart(&[(part, body.to_vec())]);
     let headers = [("Content-Type".into(), kind)];
-    send(peer.proxy(), "POST", &format!("/api/v0/{call}"), &headers, Some(&form)).unwrap()
+    send(peer.proxy(), "POST", &format!("/api/v0/{call}"), &headers, Some(&form)).expect("an answer")
 }
 
 #[test]
