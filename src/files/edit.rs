@@ -119,8 +119,8 @@ impl Files {
         self.commit(vec![Op::Remove { what: what.node.expected(), replaced: false }]).await
     }
 
-    /// Like `trash`, for the network drive. Metadata files that a Mac wrote for itself are deleted
-    /// permanently.
+    /// Like `trash`, for the network drive. It recognises a program's save, and deletes a Mac's
+    /// `.DS_Store` permanently.
     #[boxed]
     pub async fn remove(&self, what: &NodePath) -> Result<()> {
         self.check_removable(what)?;

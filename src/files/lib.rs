@@ -157,6 +157,7 @@ impl FileService {
         let mut tasks = leader_jobs::start(self);
         tasks.push(workers.start(pins::expiry::ExpiryJob::new(self)));
         tasks.push(workers.start(folder_repair::FolderRepair::new(self.clone())));
+        tasks.push(workers.start(rights::garbage_cleanup::GarbageCleanup(self.clone())));
         tasks.extend(thumbnails::workers::start(&self.thumbnails));
         tasks
     }

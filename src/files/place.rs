@@ -1,5 +1,6 @@
 //! Places an entry in a folder and resolves name conflicts. Every upload, move, copy and restore ends here.
 
+use super::removed::sidecars::is_sidecar;
 use super::rights::moving::PlaceSettings;
 use super::{joined, new_id, Files};
 use cid::Cid;
@@ -91,11 +92,12 @@ impl IncomingEntry {
 }
 
 impl Files {
-    /// Removes a node, permanently if it is a Mac metadata file. Any file can be renamed to look like one, so
-    /// a renamed file is discarded only for an admin.
+    /// Removes a node. A Mac's metadata files have no versions, and only a sidecar is worth restoring. Any file can be
+    /// renamed to look like one, so a renamed file is discarded only for an admin.
     pub(super) fn removal(&self, node: &Node, replaced: bool) -> Op {
         let is_trusted = self.principal.is_admin() || node.version == 0 && !self.principal.is_append_only();
-        if is_trusted && !node.is_folder() && is_clutter(&node.name) {
+        let is_restorable = !replaced && node.size > 0 && is_sidecar(node);
+        if is_trusted && !is_restorable && !node.is_folder() && is_clutter(&node.name) {
             return Op::Discard(node.expected());
         }
         Op::Remove { what: node.expected(), replaced }
@@ -143,11 +145,8 @@ impl Files {
             // Before the move, so that a stop in between leaves nothing public in a private folder.
             if let Some(hidden) = placed.hidden.take() {
                 self.end_marks(&hidden).await?;
-                // The other files of its pin need pins of their own to stay public.
-                ops.extend(
-                    (hidden.is_bundled() && self.service.network.may_share_everything())
-                        .then_some(Op::Review),
-                );
+                // The other files of its pin need pins of their own to stay common.
+                ops.extend((hidden.is_bundled() || hidden.is_folder()).then_some(Op::Review));
             }
             if let Some(from) = placed.leaves.take() {
                 if remnant.is_none() {

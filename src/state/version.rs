@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 27;
+pub const SPOKEN: u16 = 28;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -115,9 +115,12 @@ pub const ENDING_LINKS: u16 = 26;
 /// another pin keeps its private mark, and an item in Removed can get a least retention time.
 pub const SOURCE_IDENTITIES: u16 = 27;
 
+/// From this version on, what is deleted for good from a restricted folder stays hidden until it is collected.
+pub const HIDDEN_GARBAGE: u16 = 28;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 27] = [
+const RELEASES: [((u64, u64), u16); 28] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -145,6 +148,7 @@ const RELEASES: [((u64, u64), u16); 27] = [
     ((0, 30), PRIVATE_SUCCESSORS),
     ((0, 31), ENDING_LINKS),
     ((0, 32), SOURCE_IDENTITIES),
+    ((0, 33), HIDDEN_GARBAGE),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -299,8 +303,9 @@ mod tests {
             ("0.30.0", 25),
             ("0.31.0", 26),
             ("0.32.0", 27),
-            ("0.99.0+git", 27),
-            ("7.0.0", 27),
+            ("0.33.0", 28),
+            ("0.99.0+git", 28),
+            ("7.0.0", 28),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -3,7 +3,7 @@
 //! [`plan`] decides what to do from the pin, its allocation and the local record. [`queue`] orders and
 //! retries the work, and [`Tracker`] runs it. `schedule` decides when everything is compared with IPFS,
 //! `presence` tracks whether the node answers, and `damage` queues repairs. `probing` and `dormancy`
-//! keep dead pins out of the way.
+//! keep dead pins out of the way, and `shared_node` spares the copies of a peer that uses the same daemon.
 //!
 //! # Invariants
 //! The local record of each CID lives in the state environment and
@@ -34,6 +34,7 @@ mod scan;
 mod schedule;
 #[cfg(test)]
 mod scripts;
+mod shared_node;
 #[cfg(test)]
 mod tests;
 

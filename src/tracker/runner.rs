@@ -12,6 +12,7 @@
 
 use super::damage::{self, UnreportedDamage};
 use super::dormancy::{Dormancy, RetryRound};
+use super::fingerprints::FingerprintFile;
 use super::flushing::{self, RecordFlush, StagedJobs};
 use super::history::Continuity;
 use super::intents::Intents;
@@ -25,6 +26,7 @@ use super::queue::{EnqueueResult, Job, JobOutcome, JobQueue, Key, Op, PendingOp,
 use super::rows::{row, RowReader, StatusRow};
 use super::scan::{self, ScanCursor, ScanKind};
 use super::schedule::{IpfsComparison, StateComparison};
+use super::shared_node;
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -112,6 +114,7 @@ pub(super) struct Inner {
     pub(super) dormancy: Dormancy,
     pub(super) probes: ProbeRequests,
     pub(super) lost_copies: Arc<LostCopies>,
+    pub(super) shared_node: Option<FingerprintFile>,
     pub(super) continuity: Continuity,
     pub(super) log_end: Applied,
     pub(super) staged_pins: StagedJobs,
@@ -195,6 +198,7 @@ impl Tracker {
         let inner = Arc::new(Inner {
             dormancy: Dormancy::new(&cluster, folder.as_deref()),
             probes: ProbeRequests::new(),
+            shared_node: folder.as_ref().map(|folder| FingerprintFile(folder.join(shared_node::FILE))),
             lost_copies: LostCopies::new(folder.map(|folder| folder.join("lost-copies")), store.clone()),
             continuity: Continuity::new(&*store),
             me,
@@ -933,6 +937,11 @@ async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pen
     inner.wait_for_replay().await;
     if inner.is_wanted(&job.key)? {
         return Ok((FinishedJob::Obsolete, None));
+    }
+    if let Some(holder) = inner.sharing_holder(inner.pin(&job.key)?).await? {
+        return Err(Error::conflict(format!(
+            "this pin stays, because its holder {holder} has the same IPFS node: give each peer a node of its own"
+        )));
     }
     if is_copy_lost(inner, job).await? {
         inner.lost_copies.add(&job.key);

@@ -12,6 +12,7 @@ mod support;
 
 mod access {
     mod budget_shares;
+    mod deleted;
     mod later_restrictions;
     pub(crate) mod linking;
     mod links;
@@ -148,7 +149,7 @@ mod members {
 }
 
 mod pins {
-    pub(crate) mod acknowledgements;
+    mod acknowledgements;
     mod bulk_import;
     pub(crate) mod dead_pins;
     mod events;

@@ -202,16 +202,17 @@ impl Peer {
         });
     }
 
+    pub fn rounds(&self, worker: &str) -> u64 {
+        let (_, all) = self.report(&["health", "workers"]);
+        let found = all.as_array().expect("workers").iter().find(|found| found["name"] == worker);
+        found.and_then(|found| found["rounds"].as_u64()).unwrap_or_else(|| panic!("no {worker} in {all}"))
+    }
+
     /// Waits until a worker has run `more` further rounds.
     pub fn wait_rounds(&self, worker: &str, more: u64) {
-        let rounds = || {
-            let (_, all) = self.report(&["health", "workers"]);
-            let found = all.as_array().expect("workers").iter().find(|found| found["name"] == worker);
-            found.and_then(|found| found["rounds"].as_u64()).unwrap_or_else(|| panic!("no {worker} in {all}"))
-        };
-        let target = rounds() + more;
+        let target = self.rounds(worker) + more;
         wait_for(worker, PATIENCE, || {
-            Some(rounds()).filter(|done| *done >= target).ok_or_else(|| self.log())
+            Some(self.rounds(worker)).filter(|done| *done >= target).ok_or_else(|| self.log())
         });
     }
 

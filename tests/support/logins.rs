@@ -1,7 +1,7 @@
 //! Users and tokens of a test cluster, and requests in their name.
 
 use super::cluster::{ok, pinfold, Cluster, Peer};
-use super::http::{send, Answer};
+use super::http::{multipart, send, Answer};
 use serde_json::{json, Value};
 use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -79,6 +79,14 @@ impl Login {
             &format!("POST /add?stream-channels=false&{query}"),
             &form,
         )
+    }
+
+    /// Posts a form with one file, to Kubo's API if the path is one of its calls.
+    pub fn post_file(&self, at: &Peer, path: &str, content: &[u8]) -> Answer {
+        let part = vec![("Content-Disposition".to_owned(), "form-data; name=file; filename=f".to_owned())];
+        let (kind, form) = multipart(&[(part, content.to_vec())]);
+        let to = if path.starts_with("/api") { at.proxy() } else { at.rest() };
+        send(to, "POST", path, &self.clone().with("Content-Type", &kind).0, Some(&form)).expect("an answer")
     }
 
     /// Sends only the head of a request, announcing a body of this length.

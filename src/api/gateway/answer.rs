@@ -13,7 +13,7 @@ use crate::query::Query;
 use crate::serving::blocks::BlockReader;
 use crate::serving::conditions::{judge, wanted, ConditionOutcome};
 use crate::serving::file::{bytes, ServedFile};
-use crate::serving::form::{CarOptions, FormatRequest, ResponseFormat};
+use crate::serving::form::{CarOptions, DagScope, FormatRequest, ResponseFormat};
 use crate::serving::name::{disposition, given};
 use crate::serving::preview::Picture;
 use crate::serving::tar::{GetterSource, TarWriter};
@@ -236,6 +236,13 @@ impl ResolvedContent<'_> {
         Ok(())
     }
 
+    async fn check_archive(&self) -> Result<()> {
+        if self.is_guarded {
+            self.files.check_linked(self.found.cid, true).await?;
+        }
+        Ok(())
+    }
+
     async fn answer(&self) -> Result<Response, GatewayError> {
         let (request, found) = (self.request, &self.found);
         if found.cid != request.path.root {
@@ -409,6 +416,9 @@ impl ResolvedContent<'_> {
         let body = match request.head {
             true => empty(),
             false => {
+                if requested.scope == DagScope::All {
+                    self.check_archive().await?;
+                }
                 let archive = car::archive(self.blocks.clone(), found.cid, &found.proof, &requested).await?;
                 streamed(archive, None)
             }
@@ -429,6 +439,7 @@ impl ResolvedContent<'_> {
         let body = match self.request.head {
             true => empty(),
             false => {
+                self.check_archive().await?;
                 let source = Arc::new(GetterSource(self.blocks.clone()));
                 let archive = TarWriter::new(source, cid.to_string().into(), 0, entry).with_entries(entries);
                 streamed(self.blocks.begin(archive.into_stream().boxed()).await?, None)

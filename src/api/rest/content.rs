@@ -19,7 +19,7 @@ use crate::query::decode_cid;
 use crate::serving::blocks::{BlockReader, FIRST_BLOCKS_TIMEOUT};
 use crate::serving::conditions::{wanted, ConditionOutcome};
 use crate::serving::file::ServedFile;
-use crate::serving::form::{CarOptions, FormatRequest};
+use crate::serving::form::{CarOptions, DagScope, FormatRequest};
 use crate::serving::name::disposition;
 use crate::serving::tar::{GetterSource, TarExtensions, TarWriter};
 use crate::serving::{car, media, together, zip};
@@ -75,6 +75,17 @@ pub(super) fn kind_name(kind: NodeKind) -> &'static str {
     }
 }
 
+fn wants_whole_archive(call: &RestCall) -> Result<bool> {
+    Ok(match call.query.get("format") {
+        Some("car") => car_options(call)?.scope == DagScope::All,
+        format => matches!(format, Some("tar" | "zip")),
+    })
+}
+
+fn car_options(call: &RestCall) -> Result<CarOptions> {
+    CarOptions::of(&call.query, &FormatRequest::of(&call.query, &call.headers))
+}
+
 impl Rest {
     pub(super) async fn content(&self, call: &RestCall) -> Result<Response> {
         let target = self.cluster.network().target(content_path(&call.path)?, false).await?;
@@ -87,8 +98,15 @@ impl Rest {
         let ipfs = files.ipfs_for(&[target.root.to_string()]).await?;
         let blocks = BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS_TIMEOUT, &call.memory);
         let served = async {
-            if !target.path.names.is_empty() && files.guards_below(&target.root).await? {
-                files.check_found(unixfs::resolve(&*blocks, &target.path).await?).await?;
+            let (has_path, is_archive) = (!target.path.names.is_empty(), wants_whole_archive(call)?);
+            if (has_path || is_archive) && files.guards_below(&target.root).await? {
+                let found = unixfs::resolve(&*blocks, &target.path).await?;
+                if has_path {
+                    files.check_found(found).await?;
+                }
+                if is_archive {
+                    files.check_linked(found, true).await?;
+                }
             }
             self.content_at(call, blocks, &target.path).await
         };
@@ -115,8 +133,7 @@ impl Rest {
     ) -> Result<Response> {
         let cid = unixfs::resolve(&*blocks, path).await?;
         if call.query.get("format") == Some("car") {
-            let requested = CarOptions::of(&call.query, &FormatRequest::of(&call.query, &call.headers))?;
-            let archive = car::archive(blocks, cid, &[], &requested).await?;
+            let archive = car::archive(blocks, cid, &[], &car_options(call)?).await?;
             return Ok(labelled(Response::new(streamed(archive, None)), CAR));
         }
         let (entry, entries) = unixfs::ls(blocks.clone(), cid).await?;

@@ -62,6 +62,7 @@ pub(crate) async fn salvage(
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let blocks =
         BlockReader::of(files.backup_reader(&[pin.to_string()]).await?, FIRST_BLOCKS_TIMEOUT, memory);
+    files.check_whole_pin(pin).await?;
     let salvage = SalvageWalk { walk: BlockWalk::new(blocks.clone(), pin), files, pin, roots: None };
     let found = stream::try_unfold(salvage, |mut salvage| async move {
         Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))

@@ -4,7 +4,7 @@ use super::source::KuboPin;
 use hyper::Method;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::Client;
-use pinfold_cluster::backup::kubo::{CopyCheck, PinFinding, PinSurvey};
+use pinfold_cluster::backup::kubo::{CopyCheck, KeptBy, PinFinding, PinSurvey};
 use pinfold_state::tree::StoredCid;
 use serde::de::DeserializeOwned;
 use serde_json::{json, Value};
@@ -14,6 +14,9 @@ pub(super) struct Destination<'a> {
     pub client: &'a Client,
     /// The Kubo's peer id.
     pub source: &'a str,
+    /// The Kubo was a board's node, and nothing tells which pins that board had made. Any that the cluster lacks
+    /// may be a deleted private file's.
+    pub presumes_ended: bool,
 }
 
 impl Destination<'_> {
@@ -33,8 +36,11 @@ impl Destination<'_> {
         pins: Vec<(StoredCid, bool)>,
     ) -> Outcome<Vec<PinFinding>> {
         let count = pins.len();
-        let findings: Vec<PinFinding> =
+        let mut findings: Vec<PinFinding> =
             self.post("/kubo/pins", &json!(PinSurvey { source: self.source.to_owned(), check, pins }))?;
+        for finding in findings.iter_mut().filter(|_| self.presumes_ended) {
+            finding.has_ended |= matches!(finding.kept_by, KeptBy::Nothing | KeptBy::Restore);
+        }
         (findings.len() == count)
             .then_some(findings)
             .ok_or_else(|| Failure::Transport("the answer to POST /kubo/pins is incomplete".into()))

@@ -138,6 +138,24 @@ impl Copier<'_> {
         Ok(is_whole)
     }
 
+    /// Takes out the pins that are only presumed to have ended, with the reason for leaving them.
+    pub fn take_doubtful(&self, pins: &mut Vec<KuboPin>) -> Outcome<Vec<(KuboPin, String)>> {
+        if !self.destination.presumes_ended {
+            return Ok(Vec::new());
+        }
+        let why = "it may be a private file that the cluster has deleted, and this board cannot tell: if it is yours, \
+            name it with `ipfs pin add --name NAME CID`, and run this again";
+        let (findings, mut doubtful) = (self.destination.survey(None, pins)?, Vec::new());
+        for (pin, finding) in std::mem::take(pins).into_iter().zip(findings) {
+            if pin.name.is_empty() && finding.has_ended {
+                doubtful.push((pin, why.to_owned()));
+            } else {
+                pins.push(pin);
+            }
+        }
+        Ok(doubtful)
+    }
+
     /// Returns those of the sent pins that no board holds whole, with the reasons.
     pub fn settle(&mut self, pins: Vec<KuboPin>, origin: Origin) -> Outcome<Vec<(KuboPin, String)>> {
         let (mut left, unexplained): (Vec<_>, Vec<_>) =

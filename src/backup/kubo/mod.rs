@@ -65,7 +65,8 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
         )
     };
     let source = block_on(kubo.id_unless_proxy())?.ok_or_else(is_proxy)?.id.to_string();
-    let destination = Destination { client, source: &source };
+    let presumes_ended = options.was_node == Some(true) && conditions.lacks_record;
+    let destination = Destination { client, source: &source, presumes_ended };
     // This fails while a board still uses that Kubo.
     destination.survey(Some(CopyCheck::Pinned), &[])?;
     let repository =
@@ -148,7 +149,10 @@ fn copy(mut copier: Copier<'_>, contents: &KuboContents, report: &mut Report<'_>
     }
     copier.sender.progress.set_label("checking".to_owned());
     for page in contents.pages()? {
-        for (pin, why) in copier.settle(page?, Origin::Pin)? {
+        let mut page = page?;
+        let mut left = copier.take_doubtful(&mut page)?;
+        left.extend(copier.settle(page, Origin::Pin)?);
+        for (pin, why) in left {
             copier
                 .sender
                 .progress
@@ -158,7 +162,7 @@ fn copy(mut copier: Copier<'_>, contents: &KuboContents, report: &mut Report<'_>
     if copier.options.was_node != Some(false) {
         copier.move_unfinished(report)?;
     }
-    report.ended = copier.ended;
+    report.ended = if copier.destination.presumes_ended { 0 } else { copier.ended };
     report.short = copier.sender.sent.total.short;
     Ok(())
 }

@@ -26,7 +26,7 @@ struct StatusLine {
 
 /// The cluster's pins that no board has whole, and whose first block Kubo has.
 pub fn unfinished_pins(client: &Client, kubo: &Kubo) -> Outcome<Vec<KuboPin>> {
-    let destination = Destination { client, source: "" };
+    let destination = Destination { client, source: "", presumes_ended: false };
     let (mut statuses, mut page, mut begun) =
         (client.open(&Method::GET, UNFINISHED)?, Vec::new(), Vec::new());
     while let Some(line) = statuses.next_line()? {

@@ -34,7 +34,8 @@ pub fn record_if_switched(state: &Arc<dyn StateStore>, data: &Path, has_store: b
     while let Some((key, _)) = records.next_row()? {
         keys.push(Fingerprint::of(&key));
     }
-    if !keys.is_empty() {
+    // An empty record still tells that none of Kubo's pins was this peer's.
+    if is_marked || !keys.is_empty() {
         keys.sort_unstable();
         keys.dedup();
         file.replace(&keys)?;

@@ -5,7 +5,7 @@ use cid::Cid;
 use pinfold_base::advice::here;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{PinMode, FOLLOW_KEY};
-use pinfold_base::{Error, Kind, Result};
+use pinfold_base::{lookup, Error, Kind, Result};
 pub use pinfold_peer::placement::holdings::{CopyCheck, Holding};
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID};
@@ -20,6 +20,9 @@ pub struct ImportConditions {
     pub is_on_board: bool,
     /// Of each board that has answered.
     pub free_bytes: Vec<u64>,
+    /// This board does not know what it had pinned in a former Kubo.
+    #[serde(default)]
+    pub lacks_record: bool,
 }
 
 /// The body of `POST /kubo/pins`.
@@ -60,12 +63,18 @@ pub struct PinFinding {
 }
 
 impl BackupService {
+    fn former_pins(&self) -> FingerprintFile {
+        FingerprintFile(self.local.settings.drained_file.with_file_name(former_kubo::PINS_FILE))
+    }
+
     #[boxed]
     pub async fn import_conditions(&self, by: &Principal) -> Result<ImportConditions> {
         self.local.catch_up().await?;
         self.local.consensus().check_version(version::KUBO_IMPORT)?;
         let stores = self.placement.stores().await.into_iter().filter(|store| store.limit > 0);
+        let record = self.former_pins();
         Ok(ImportConditions {
+            lacks_record: !runtime::unblock(move || lookup::exists(&record.0)).await?,
             is_on_board: by.viewer == Viewer::Board,
             shares_everything: self.network.may_share_everything(),
             free_bytes: stores.map(|store| store.limit.saturating_sub(store.used)).collect(),
@@ -96,7 +105,7 @@ impl BackupService {
                 )))
             })?,
         };
-        let former = FingerprintFile(self.local.settings.drained_file.with_file_name(former_kubo::PINS_FILE));
+        let former = self.former_pins();
         let (files, local, network) =
             (self.files.view(by).adopting(), self.local.clone(), self.network.clone());
         let finding = move |(((cid, is_direct), copies), was_ours): (((Cid, bool), Holding), bool)| {

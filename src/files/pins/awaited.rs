@@ -61,9 +61,7 @@ impl Files {
     #[boxed]
     pub async fn awaited_copies(&self, top: &Node, skips_lost: bool) -> Result<AwaitedCopies> {
         let mut awaited = AwaitedCopies { skips_lost, ..AwaitedCopies::default() };
-        let consensus = self.service.local.consensus();
-        let answering =
-            consensus.members().iter().filter(|member| !member.witness && consensus.answers(member)).count();
+        let answering = self.service.local.consensus().answering_holders().len();
         let answering = u16::try_from(answering).unwrap_or(u16::MAX);
         self.visit_copies(top, &mut |copies| match copies {
             PinCopies::Counted(summary) => awaited.note(summary, answering),

@@ -4,7 +4,7 @@
 use crate::Files;
 use cid::Cid;
 use futures::TryStreamExt as _;
-use pinfold_base::error::Result;
+use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
@@ -19,8 +19,8 @@ struct PinRequirement {
     pin: Box<Pin>,
     /// The required number of copies, if it differs from the current one.
     factors: Option<ReplicationFactors>,
-    /// The pin is a folder's, and keeps files that want different numbers of copies, or that have left a
-    /// restricted folder.
+    /// The pin is a folder's, and keeps files that want different numbers of copies, or that have left or
+    /// entered a restricted folder.
     is_mixed: bool,
     /// The pin belongs to a folder that has changed, and may keep files that are gone.
     is_outdated: bool,
@@ -170,8 +170,20 @@ impl Files {
         let is_withheld = (users.has_removed || has_private)
             && users.has_strays
             && self.service.network.may_share_everything();
-        let is_mixed =
-            may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
+        // Whoever sees the pin would get the private file with it.
+        let is_revealing = || {
+            Ok::<_, Error>(
+                has_private
+                    && !users.is_whole
+                    && users.has_strays
+                    && self.keeps_hidden_files(&pin.cid, &Viewer::Other)?,
+            )
+        };
+        let is_mixed = may_change
+            && (users.wanted_copies.len() > 1 && !is_all_needed
+                || is_scattered
+                || is_withheld
+                || is_revealing()?);
         let is_outdated = may_change
             && (!users.is_whole
                 || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, &pin.cid)?);

@@ -1,5 +1,6 @@
 //! What was removed or replaced: who sees it, listing it, and deleting it for good.
 
+use super::sidecars;
 use crate::rights::access::audited;
 use crate::Files;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -92,6 +93,9 @@ impl Files {
     pub fn search_removed(&self, search: NameSearch) -> BoxStream<'static, Result<RemovedItem>> {
         let files = self.clone();
         let found = move |(origin, top): (RemovalOrigin, Node)| {
+            if sidecars::is_unlisted(&origin, &top, &search) {
+                return Ok(stream::empty().boxed());
+            }
             let item = files.item(origin, &top)?;
             if search.matches(&item.origin.path) {
                 return Ok(stream::iter([Ok(item)]).boxed());

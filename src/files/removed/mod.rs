@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `items` | who sees what, and deleting it for good |
 //! | `restoring` | restoring an item |
+//! | `sidecars` | the attributes that a Mac keeps beside a file |
 //! | `rewind` | taking a folder back in time |
 //! | `retention` | when items are deleted automatically |
 //! | `ages` | how their age is measured |
@@ -15,3 +16,4 @@ pub(super) mod items;
 mod restoring;
 mod retention;
 mod rewind;
+pub(super) mod sidecars;

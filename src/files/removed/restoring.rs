@@ -35,7 +35,7 @@ impl Files {
     pub async fn restore(&self, id: EntryId) -> Result<PlacedEntry> {
         let path = self.one_removed(id, AccessLevel::Write)?;
         let folder = Box::pin(self.folder_for(&path)).await?;
-        let node = path.node;
+        let (sidecar, node) = (self.sidecar_of(&path)?, path.node);
         let target = WriteTarget { folder, name: None, taken: OnConflict::KeepBoth, merge: false };
         let mut first = vec![Op::Review];
         if let Claim::Unpinned(added) = &node.terms.claim {
@@ -44,10 +44,17 @@ impl Files {
                 .push(Box::pin(self.pin_again(&node, added, copies.unwrap_or(self.default_copies()))).await?);
         }
         self.end_marks(&node).await?;
-        match self.merges_with(&node, folder)? {
-            Some(there) => Box::pin(self.restore_into(node, there)).await,
-            None => self.place(&first, &IncomingEntry::moved(node), &target).await,
+        let placed = match self.merges_with(&node, folder)? {
+            Some(there) => Box::pin(self.restore_into(node, there)).await?,
+            None => self.place(&first, &IncomingEntry::moved(node), &target).await?,
+        };
+        if let Some(sidecar) = sidecar {
+            // The entry is back, so an error would make the caller repeat what has succeeded.
+            if let Err(error) = Box::pin(self.restore_sidecar(sidecar, folder, &placed.entry.name)).await {
+                log::warn!(target: "cluster", "the Mac's attributes of a restored file stay in Removed: {error}");
+            }
         }
+        Ok(placed)
     }
 
     /// Makes one of a path's earlier [versions](Files::versions) the current one.

@@ -1,7 +1,7 @@
 //! Knowing a CID is not having the content: a caller must not reach a private file or folder through a block
 //! that links to it. See decision 61.
 //!
-//! This file judges the links of identity CIDs and of new pins. [`super::block_guard`] judges uploaded blocks.
+//! This file judges the links of identity CIDs, archives and new pins. [`super::block_guard`] judges uploaded blocks.
 
 use crate::Files;
 use bytes::Bytes;
@@ -52,7 +52,9 @@ impl<'b> EntryWalk<'b> {
             }
         }
         if self.waiting.len() > MAX_WAITING {
-            return Err(Error::too_large("the content has too many links to check them for private files: pin it with a command on a board"));
+            return Err(Error::too_large(
+                "the content has too many links to check them for private files: use a command on a board",
+            ));
         }
         Ok(())
     }
@@ -83,7 +85,7 @@ fn is_file(cid: &Cid, block: &Bytes) -> bool {
 }
 
 impl Files {
-    /// Whether the viewer can reach everything below a CID anyway.
+    /// Whether a CID is that of a recursive pin that the viewer sees.
     fn sees_whole_pin(&self, cid: &Cid) -> Result<bool> {
         Ok(self
             .service
@@ -124,23 +126,18 @@ impl Files {
         for cid in links {
             if self.is_suspect(&cid)? {
                 suspects.insert(*cid.hash());
-            } else if !self.sees_whole_pin(&cid)? {
+            } else if !self.sees_all_below(&cid)? {
                 unknown.push(cid);
             }
         }
         Ok((suspects, unknown))
     }
 
-    /// Refuses a new claim on a DAG that has a private file or folder in it. With `asks_boards`, the blocks
-    /// of other boards are read too.
+    /// Refuses an archive of a DAG that has a private file or folder in it, or a new claim on one. With
+    /// `asks_boards`, the blocks of other boards are read too.
     #[boxed]
-    pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
-        if self.principal.viewer == Viewer::Board
-            || !may_link(&root)
-            || self.sees_whole_pin(&root)?
-            || self.has_unpinned(&root)
-            || !self.guards_links().await?
-        {
+    pub async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
+        if self.has_unpinned(&root) || !self.guards_below(&root).await? {
             return Ok(());
         }
         let mut links = stored_links(vec![root]);
@@ -178,9 +175,11 @@ impl Files {
             && self.guards_links().await?)
     }
 
-    /// Whether a CID is that of a plain pin, or of an unchanged folder that the viewer sees.
+    /// Whether a CID is that of a plain pin, or of a file or an unchanged folder that the viewer sees.
     fn sees_all_below(&self, root: &Cid) -> Result<bool> {
-        let Some(pin) = self.service.local.find(root)? else { return Ok(false) };
+        let Some(pin) = self.service.local.find(root)?.filter(|pin| self.shows(pin)) else {
+            return Ok(false);
+        };
         let mut sees_folder = false;
         // A changed folder has many entries to go through, so the first one decides.
         self.tree.any_user(root, |path| {
@@ -253,10 +252,19 @@ impl Files {
             return refuse_any(&suspects);
         }
         let files = self.clone();
-        let mut suspects = runtime::unblock(move || files.not_in_visible_files(suspects)).await?;
+        let suspects = runtime::unblock(move || files.not_in_visible_files(suspects)).await?;
+        refuse_any(&self.not_in_plain_pins(suspects).await?)
+    }
+
+    #[boxed]
+    pub(super) async fn is_inside_plain_pin(&self, cid: &Cid) -> Result<bool> {
+        Ok(self.not_in_plain_pins(Suspects::from([*cid.hash()])).await?.is_empty())
+    }
+
+    async fn not_in_plain_pins(&self, mut suspects: Suspects) -> Result<Suspects> {
         match runtime::timeout(SEARCH_TIMEOUT, "the pins", self.drop_pinned(&mut suspects)).await {
             Err(error) if error.kind() != Kind::Timeout => Err(error),
-            _ => refuse_any(&suspects),
+            _ => Ok(suspects),
         }
     }
 

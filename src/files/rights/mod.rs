@@ -8,6 +8,8 @@
 //! | `scope` | what a token for one folder sees |
 //! | `pin_view` | the pin list, filtered by the caller's permissions |
 //! | `reading` | the same for blocks |
+//! | `linking`, `block_guard` | blocks that link to private content |
+//! | `garbage_cleanup` | when deleted private content need no longer be hidden |
 //! | `read_grant` | whether a running download may go on |
 //! | `quota` | what counts towards a quota |
 //! | `public` | marks for the public network |
@@ -15,6 +17,7 @@
 pub(super) mod access;
 mod actions;
 pub(crate) mod block_guard;
+pub(super) mod garbage_cleanup;
 mod linking;
 pub(super) mod moving;
 pub(super) mod pin_view;

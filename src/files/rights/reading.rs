@@ -5,16 +5,18 @@ use crate::Files;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use parking_lot::MutexGuard;
-use pinfold_base::error::Result;
+use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
 use pinfold_state::tree::{
-    EntryId, Lookup as _, Node, RestoreLookup as _, Viewer, LINKED, REMOVED, ROOT, STAGED,
+    content_fingerprint, deleted_files, hidden_garbage, EntryId, Lookup as _, Node, RestoreLookup as _,
+    Viewer, LINKED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{Command, Event};
+use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
@@ -83,6 +85,46 @@ impl Files {
         Ok(self.service.placement.only_stored(blocks))
     }
 
+    /// As [`Files::check_linked`], for the pins of a backup. Where the entries tell all that a pin has, no block is read.
+    #[boxed]
+    pub async fn check_whole_pin(&self, pin: Cid) -> Result<()> {
+        if !self.guards_below(&pin).await? {
+            return Ok(());
+        }
+        if !self.tree.has_files(&pin)? || deleted_files::are_in(&self.tree, &pin)? {
+            return self.check_linked(pin, true).await;
+        }
+        let files = self.clone();
+        if runtime::unblock(move || files.keeps_hidden_files(&pin, files.viewer())).await? {
+            return Err(Error::forbidden(format!(
+                "{pin} still has a file that belongs to a private folder now: try again later, or on a board"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether a pin has content that only files have which are hidden from a viewer. Blocks.
+    pub(crate) fn keeps_hidden_files(&self, pin: &Cid, viewer: &Viewer) -> Result<bool> {
+        let mut hidden = HashSet::new();
+        for wants_visible in [false, true] {
+            self.tree.any_user(pin, |path| {
+                let is_file = !path.node.is_folder() && path.node.size > 0;
+                let counts = is_file && [ROOT, REMOVED].contains(&path.area()) && path.remnant().is_none();
+                let Some(cid) = path.node.cid().filter(|_| counts) else { return Ok(false) };
+                match (wants_visible, viewer.sees(self.tree.access(&path)?.as_ref())) {
+                    (false, false) => _ = hidden.insert(content_fingerprint(&cid)),
+                    (true, true) => _ = hidden.remove(&content_fingerprint(&cid)),
+                    _ => {}
+                }
+                Ok(false)
+            })?;
+            if hidden.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// The CIDs of the visible files that a pin keeps.
     pub fn files_of_pin(&self, pin: Cid) -> BoxStream<'static, Result<Cid>> {
         let files = self.clone();
@@ -113,7 +155,20 @@ impl Files {
             return Ok(());
         }
         let files = self.clone();
-        runtime::unblock(move || files.check_bundled(&cid)).await
+        let checked = runtime::unblock(move || files.check_bundled(&cid)).await;
+        // A plain pin can keep a deleted file's content for ever.
+        if checked.is_err() && self.is_hidden_garbage(&cid)? && self.is_inside_plain_pin(&cid).await? {
+            return Ok(());
+        }
+        checked
+    }
+
+    /// Whether this was deleted from a restricted folder, and the caller has not brought it back.
+    fn is_hidden_garbage(&self, cid: &Cid) -> Result<bool> {
+        Ok(!self.is_restoring
+            && !self.is_adopting
+            && hidden_garbage::contains(&self.tree, cid)?
+            && !self.has_supplied(cid))
     }
 
     /// Refuses the CID of something inside an uploaded folder, unless the viewer can see that content
@@ -128,16 +183,22 @@ impl Files {
                 return Ok(());
             }
         }
+        if self.is_hidden_garbage(cid)? {
+            return Err(Error::forbidden(format!(
+"{cid} belongs to a private folder that no longer has it: add the content again, or use a command on a board"
+)));
+        }
         Err(private_content(cid))
     }
 
-    /// Whether a CID is inside an uploaded folder that is hidden from the viewer, and not known to be visible
-    /// elsewhere. Blocks.
+    /// Whether a CID is inside an uploaded folder that is hidden from the viewer, or was deleted from one, and is not
+    /// known to be visible elsewhere. Blocks.
     pub(super) fn needs_search(&self, cid: &Cid) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
-        let mut is_hidden = !self.is_restoring && self.tree.is_hidden_by_restore(cid)?;
+        let mut is_hidden =
+            !self.is_restoring && self.tree.is_hidden_by_restore(cid)? || self.is_hidden_garbage(cid)?;
         for id in self.bundled_with(cid)? {
             let Some(path) = self.tree.path_to(id)?.filter(|path| has_content(&path.node, cid)) else {
                 continue;
@@ -153,6 +214,7 @@ impl Files {
     /// False if everybody may see every file. Blocks.
     pub(super) fn may_hide_files(&self) -> Result<bool> {
         Ok(self.current_index()?.folders.iter().any(|(_, _, files)| *files > 0)
+            || !hidden_garbage::is_empty(&self.tree)?
             || !self.tree.is_empty(LINKED)?
             || !self.tree.is_empty(STAGED)?
             || !self.tree.restores()?.is_empty())

@@ -123,9 +123,8 @@ impl Files {
     /// A merge that sends nothing must not succeed where the same upload would be refused.
     pub fn check_boards_answer(&self, folder: &NodePath) -> Result<()> {
         let (consensus, domain_of) = (self.service.local.consensus(), self.service.metrics.domains());
-        let members = consensus.members();
-        let holders = members.iter().filter(|member| !member.witness && consensus.answers(member));
-        let answering = domain::machines(holders.map(|member| domain_of(&member.peer_id)));
+        let answering =
+            domain::machines(consensus.answering_holders().iter().map(|member| domain_of(&member.peer_id)));
         match folder.min_boards().filter(|min| answering < usize::from(*min)) {
             None => Ok(()),
             Some(min) => Err(Error::full(format!(

@@ -113,13 +113,14 @@ impl Files {
         .await
     }
 
-    /// The file that left a place just before an upload began. Renames are many, so they are searched only where it matters.
-    fn predecessor(&self, folder: EntryId, name: &str, upload: Duration) -> Result<Option<Node>> {
+    /// The files that were last deleted and renamed at a place, just before an upload began. Renames are many, so they
+    /// are searched only where it matters.
+    fn predecessors(&self, folder: EntryId, name: &str, upload: Duration) -> Result<[Option<Node>; 2]> {
         let deleted = recent_removals(&self.tree, DELETED_WITHIN + upload)?
             .into_iter()
             .rfind(|old| was_deleted_at(old, folder, name));
-        if deleted.is_some() || !self.service.network.may_share_everything() {
-            return Ok(deleted);
+        if !self.service.network.may_share_everything() {
+            return Ok([deleted, None]);
         }
         let (from, mut renamed) = (self.applied_index().saturating_sub(RECENT_MOVES as u64), None);
         for moved in self.tree.moves_from(from).take(RECENT_MOVES) {
@@ -131,7 +132,7 @@ impl Files {
                 renamed = Some(id);
             }
         }
-        Ok(renamed.map(|id| self.tree.node(id)).transpose()?.flatten().filter(has_versions))
+        Ok([deleted, renamed.map(|id| self.tree.node(id)).transpose()?.flatten().filter(has_versions)])
     }
 
     /// Marks the pin of a file that takes the place of a private one that was just deleted or renamed. The two are
@@ -143,13 +144,12 @@ impl Files {
         upload: Duration,
     ) -> Result<()> {
         let Some(name) = &target.name else { return Ok(()) };
-        let Some(old) = self.predecessor(target.folder, &name.text, upload)? else {
-            return Ok(());
-        };
-        if self.keeper_of(&old)?.is_some_and(|old| old.mark() == Some(false))
-            && !self.service.local.find(&pin.cid)?.is_some_and(|own| is_shared_already(&own, &self.tree))
-        {
-            pin.set_mark(Some(false));
+        for old in self.predecessors(target.folder, &name.text, upload)?.into_iter().flatten() {
+            if self.keeper_of(&old)?.is_some_and(|old| old.mark() == Some(false))
+                && !self.service.local.find(&pin.cid)?.is_some_and(|own| is_shared_already(&own, &self.tree))
+            {
+                pin.set_mark(Some(false));
+            }
         }
         Ok(())
     }

@@ -2,15 +2,16 @@
 //!
 //! This is always a mistake: what counts as two copies may be one, other nodes reach either of the two at
 //! random, and the two cannot connect to each other. pinfold cannot fix it, so it reports it: in the log when
-//! it begins and ends, and in `ipfs.error` of `id` while it lasts.
+//! it begins and ends, and in `ipfs.error` of `id` while it lasts. Meanwhile neither unpins what the other holds.
 
 use super::MetricsService;
 use crate::monitor::PING;
 use async_trait::async_trait;
+use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 fn sentence(name: &str, peer: &str, ipfs: &str) -> String {
@@ -45,15 +46,31 @@ impl MetricsService {
     }
 }
 
-/// Logs each duplicate once, when it appears.
+/// Logs each duplicate once, when it appears, and tells the tracker.
 pub(super) struct DuplicateCheck {
     service: Arc<MetricsService>,
     known: BTreeSet<String>,
+    /// What the tracker has been told about each member.
+    noted: BTreeMap<PeerId, bool>,
 }
 
 impl DuplicateCheck {
     pub(super) fn new(service: &Arc<MetricsService>) -> Self {
-        DuplicateCheck { service: service.clone(), known: BTreeSet::new() }
+        DuplicateCheck { service: service.clone(), known: BTreeSet::new(), noted: BTreeMap::new() }
+    }
+
+    /// A member that is off, or whose node does not answer, stays as it was last seen.
+    async fn note_shared_nodes(&mut self) -> Result<()> {
+        let (local, own) = (&self.service.local, self.service.own_node());
+        for peer in local.holder_ids().into_iter().filter(|peer| *peer != local.me && !own.is_empty()) {
+            let node = self.service.readings.lock().last_ping(&peer).map(|ping| ping.ipfs_id);
+            let is_shared = node.filter(|node| !node.is_empty()).map(|node| node == own);
+            if let Some(is_shared) = is_shared.filter(|now| self.noted.get(&peer) != Some(now)) {
+                local.tracker().note_shared_node(peer, is_shared).await?;
+                self.noted.insert(peer, is_shared);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -79,6 +96,6 @@ impl Worker for DuplicateCheck {
             log::info!(target: "cluster", "our IPFS node no longer shares its identity with another");
         }
         self.known = now;
-        Ok(())
+        self.note_shared_nodes().await
     }
 }

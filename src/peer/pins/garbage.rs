@@ -20,6 +20,7 @@ use pinfold_state::{Pin, PinMode, PinReader, PinType};
 use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// How long a collection waits for the node to finish pending unpins, and for Kubo to finish new pins.
@@ -66,6 +67,7 @@ impl WantedContent for ClusterContent {
 
     async fn swept(&self, garbage: u64) {
         let Ok(service) = self.service() else { return };
+        service.collected.notify();
         if let Err(error) = runtime::unblock(move || service.network.note_collected(garbage)).await {
             log::warn!(target: "public", "cannot record the collection, so the list of public blocks stays in use: {error}");
         }
@@ -131,6 +133,15 @@ impl WantedContent for ClusterContent {
 impl PinService {
     /// Collects garbage on this peer, after catching up and waiting for pending unpins.
     pub(super) async fn collect_here(&self) -> Result<BoxStream<'static, Result<Cid>>> {
+        let collected = self.collected.clone();
+        let end = futures::stream::poll_fn(move |_| {
+            collected.notify();
+            Poll::Ready(None)
+        });
+        Ok(self.start_collection().await?.chain(end).boxed())
+    }
+
+    async fn start_collection(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         self.local.check_collection_hold()?;
         if let Err(error) = self.local.catch_up().await {
             log::debug!("collecting garbage based on what this peer knows: {error}");

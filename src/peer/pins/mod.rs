@@ -65,6 +65,8 @@ pub struct PinService {
     plain: plain::PlainPins,
     /// Notified when a claim was replaced or has ended.
     claim_ended: Notify,
+    /// Notified when this peer has collected garbage.
+    pub collected: Arc<Notify>,
     last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
     /// Held for reading by uploads, and for writing by a collection in an external IPFS daemon, which knows
     /// nothing of uploads.
@@ -86,6 +88,7 @@ impl PinService {
             lanes: Default::default(),
             plain: Default::default(),
             claim_ended: Notify::default(),
+            collected: Arc::default(),
             last_reclaim: Default::default(),
             uploads: Default::default(),
         })

@@ -80,20 +80,15 @@ impl PlacementService {
     /// For each reachable board, whether it has each of these blocks.
     #[boxed]
     pub async fn ask_for_blocks(&self, cids: &[Cid]) -> Vec<Result<Vec<bool>>> {
-        let (keys, consensus) = (Vec::from_iter(cids.iter().map(Cid::to_bytes)), &self.local.consensus);
-        let boards = consensus
-            .members()
-            .into_iter()
-            .filter(|member| !keys.is_empty() && !member.witness && consensus.answers(member));
+        let keys = Vec::from_iter(cids.iter().map(Cid::to_bytes));
+        let boards = self.local.consensus.answering_holders().into_iter().filter(|_| !keys.is_empty());
         join_all(boards.map(|board| self.local.rpc.ask(board.peer_id, &HAS_BLOCKS, &keys))).await
     }
 
     /// The boards that say in time that they have a block.
     #[boxed]
     pub async fn boards_with(&self, cid: &Cid, limit: Duration) -> Vec<PeerId> {
-        let consensus = &self.local.consensus;
-        let boards =
-            consensus.members().into_iter().filter(|member| !member.witness && consensus.answers(member));
+        let boards = self.local.consensus.answering_holders().into_iter();
         let (method, keys) = (&HAS_BLOCKS.within(limit), &vec![cid.to_bytes()]);
         let ask = |peer: PeerId| async move {
             (self.local.rpc.ask(peer, method, keys).await.ok()? == [true]).then_some(peer)

@@ -64,9 +64,7 @@ impl PlacementService {
         check: CopyCheck,
         items: &[(Cid, bool)],
     ) -> Result<Vec<Holding>, PeerId> {
-        let consensus = &self.local.consensus;
-        let mut boards = consensus.members();
-        boards.retain(|board| !board.witness && consensus.answers(board));
+        let mut boards = self.local.consensus.answering_holders();
         boards.shared_sort_by_key(|board| board.peer_id != self.local.me);
         let method = if check == CopyCheck::Verified { HOLDINGS } else { HOLDINGS.within(LOOKUP_TIMEOUT) };
         let mut all = vec![Holding::default(); items.len()];

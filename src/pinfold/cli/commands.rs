@@ -703,7 +703,8 @@ commands! {
         .completed_by(Values::Path)
         .details(
             "Without an argument, lists the top-level files and the pins: name, size, date, and how many of the intended \
-             boards have it. With one, lists that folder; / is the top of the file tree.",
+             boards have it. With one, lists that folder; / is the top of the file tree. `in a sample` means that only the \
+             first entries of a large folder were counted; `overview` checks them all.",
         ) => {
         search: Option<String> = Flag::value("search", &["s"], "WORD", "only names that contain these words, or match a pattern such as *.pdf"),
         limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows all").or("50"),

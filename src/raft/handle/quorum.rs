@@ -70,6 +70,13 @@ impl Consensus {
         member.raft_id == self.inner.raft_id || self.inner.wire.is_connected(&member.peer_id)
     }
 
+    /// The reachable members that store content.
+    pub fn answering_holders(&self) -> Vec<Member> {
+        let mut members = self.members();
+        members.retain(|member| !member.witness && self.answers(member));
+        members
+    }
+
     pub fn quorum(&self) -> Quorum {
         let members = self.inner.shared.members();
         let voters: Vec<&Member> = members.iter().filter(|m| m.role == RaftRole::Voter).collect();

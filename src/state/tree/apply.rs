@@ -139,7 +139,9 @@ impl<'d> TreeEditor<'d> {
             }
             Op::Remove { what, replaced } => self.remove(self.expect_unchanged(what)?, replaced),
             Op::Discard(what) => {
-                let node = self.expect_unchanged(what).and_then(|path| self.detach(path))?;
+                let path = self.expect_unchanged(what)?;
+                self.note_discard(&path)?;
+                let node = self.detach(path)?;
                 self.attach(Node { folder: DISCARDED, ..node }, false)
             }
             Op::Set(id, setting) => self.set(id, setting),
@@ -148,6 +150,8 @@ impl<'d> TreeEditor<'d> {
                 self.private_lines.insert(line);
                 Ok(())
             }
+            Op::HideGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, true)?),
+            Op::ForgetGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, false)?),
             Op::ExpectPrivate => Ok(self.expect_private()?),
             Op::Restore(step) => self.restore(step),
             Op::Keep(record) => self.keep(crate::Pin::decode(&record)?),

@@ -191,6 +191,10 @@ pub enum Op {
     /// What arrives in this line later in the command replaces private content. Needs
     /// [`version::ENDING_LINKS`].
     ReplacesPrivate(EntryId),
+    /// Adds a CID to the [hidden garbage](super::hidden_garbage). This and the next need
+    /// [`version::HIDDEN_GARBAGE`].
+    HideGarbage(StoredCid),
+    ForgetGarbage(StoredCid),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -275,6 +279,7 @@ impl Op {
             Op::UnmarkContent { cid, .. } | Op::NoDeletedFiles { pin: cid, .. } | Op::DeletedFiles(cid) => {
                 check_cid(&cid.0)
             }
+            Op::HideGarbage(cid) | Op::ForgetGarbage(cid) => check_cid(&cid.0),
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
             Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
@@ -336,6 +341,7 @@ impl Op {
             Op::UnmarkContent { .. } | Op::NoDeletedFiles { .. } => version::ENDING_MARKS,
             Op::DeletedFiles(_) => version::RESTORED_DELETIONS,
             Op::ReplacesPrivate(_) => version::ENDING_LINKS,
+            Op::HideGarbage(_) | Op::ForgetGarbage(_) => version::HIDDEN_GARBAGE,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::Set(_, EntrySetting::KeptAtLeast(_)) => version::SOURCE_IDENTITIES,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {

@@ -131,6 +131,7 @@ impl TreeEditor<'_> {
             };
             if let Some(id) = done {
                 let path = self.indexed(id)?;
+                self.hide_if_restricted(&path)?;
                 self.delete(path)?;
             }
         }

@@ -13,6 +13,7 @@
 //! | `release` | giving an entry a pin of its own, and taking a full board's copy away |
 //! | `retention` | how long something stays in Removed |
 //! | `readers` | who may read it there |
+//! | `hidden_garbage` | what stays hidden after it was deleted for good |
 //! | `dormant` | the rights of a top-level folder while it is inside another |
 //! | `moves` | where entries were before they were moved |
 //! | `former_access` | the permissions that a folder had at the time of a move |
@@ -54,6 +55,7 @@ mod dormant;
 mod entry;
 mod expiry;
 mod former_access;
+pub mod hidden_garbage;
 mod lineage;
 mod link;
 mod load;

@@ -2,7 +2,7 @@
 
 use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::files::becomes;
-use crate::support::http::{multipart, send};
+use crate::support::http::send;
 use crate::support::logins::{open_to_users, opened, Login};
 use crate::support::public::{boards, reply, Stranger, WebServer};
 use cid::multibase::Base;
@@ -35,17 +35,8 @@ fn archive(blocks: &[&Block]) -> Vec<u8> {
     [car::header(&[blocks[0].0])].into_iter().chain(sections).flatten().collect()
 }
 
-fn upload(peer: &Peer, login: &Login, path: &str, content: &[u8]) -> String {
-    let part = vec![("Content-Disposition".to_owned(), "form-data; name=file; filename=f".to_owned())];
-    let (kind, form) = multipart(&[(part, content.to_vec())]);
-    let to = if path.starts_with("/api") { peer.proxy() } else { peer.rest() };
-    send(to, "POST", path, &login.clone().with("Content-Type", &kind).0, Some(&form))
-        .expect("an answer")
-        .text()
-}
-
 /// Puts a file where only the board sees it.
-fn hide_file(peer: &Peer) -> Block {
+pub(super) fn hide_file(peer: &Peer) -> Block {
     peer.does(&["mkdir", "own"]);
     Login::default().json(peer, "PATCH /files/own", r#"{"access":{"others":"none"}}"#);
     (
@@ -82,7 +73,7 @@ fn a_block_that_links_to_a_private_file_is_not_read_stored_or_pinned() {
         ("/api/v0/dag/import?pin-roots=false", archive(&[&folder])),
         ("/add?format=car&no-pin=true&stream-channels=false", archive(&[&folder])),
     ] {
-        let answer = upload(peer, &admin, path, &content);
+        let answer = admin.post_file(peer, path, &content).text();
         assert!(answer.contains(REFUSAL), "{path}: {answer}");
     }
     assert_eq!(
@@ -91,7 +82,7 @@ fn a_block_that_links_to_a_private_file_is_not_read_stored_or_pinned() {
     );
 
     let outer = folder_with(folder.0);
-    upload(peer, &Login::default(), "/api/v0/dag/import?pin-roots=false", &archive(&[&outer, &folder]));
+    Login::default().post_file(peer, "/api/v0/dag/import?pin-roots=false", &archive(&[&outer, &folder]));
     for root in [inline, outer.0] {
         assert_eq!(admin.status(peer.rest(), &format!("POST /pins/{root}")), 403);
         assert!(admin.ask(peer, "POST /pins", &root.to_string()).1.contains(REFUSAL));
@@ -125,7 +116,7 @@ fn whoever_uploads_the_same_bytes_may_link_to_them() {
     for (n, requests) in ways.into_iter().enumerate() {
         let admin = Login::named(peer, &[&format!("script{n}")]);
         for (path, content) in requests {
-            assert!(!upload(peer, &admin, path, &content).contains(REFUSAL), "{path}");
+            assert!(!admin.post_file(peer, path, &content).text().contains(REFUSAL), "{path}");
         }
         admin.json(peer, &format!("POST /pins/{}", folder.0), "");
         assert_eq!(admin.ask(peer, &format!("GET /ipfs/{}/f", folder.0), "").1, SECRET);
@@ -235,8 +226,27 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
     };
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
     assert_eq!(admin.status(peer.gateway(), &format!("GET /ipfs/{folder}/")), 403);
-    peer.runs("rm papers/b; removed --empty");
+    let all_at_once = || {
+        [
+            admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=tar")),
+            admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=zip")),
+            admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=car")),
+            admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=car&salvage=true")),
+            admin.status(peer.gateway(), &format!("GET /ipfs/{folder}?format=tar")),
+            admin.status(peer.gateway(), &format!("GET /ipfs/{folder}?format=car")),
+            admin.status(peer.rest(), &format!("POST /pins/{folder}")),
+        ]
+    };
+    let kubo_calls = || {
+        ["get?", "dag/export?", "refs?recursive=true&", "files/cp?"].map(|call| {
+            let target = if call == "files/cp?" { "&arg=/copy" } else { "" };
+            let answer = admin.post_file(peer, &format!("/api/v0/{call}arg=/ipfs/{folder}{target}"), b"");
+            answer.text().contains(REFUSAL)
+        })
+    };
+    assert_eq!((all_at_once(), kubo_calls()), ([403; 7], [true; 4]));
     becomes(false, || peer.pinned_cids().contains(&folder));
+    assert_eq!((all_at_once(), kubo_calls()), ([403; 7], [true; 4]));
     assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}/sub?format=tar")), 403);
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
 }

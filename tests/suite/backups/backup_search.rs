@@ -1,5 +1,5 @@
-//! Random runs by hand and by the schedule, of two clusters into one folder, while content rots and files
-//! vanish from the folder. A backup that is reported as good restores completely, and each cluster's newest
+//! Random runs by hand and by the schedule, of two clusters into one folder, while content rots, files
+//! vanish from the folder, and a peer stops. A backup that is reported as good restores completely, and each cluster's newest
 //! complete backup stays. `archives/tests/keeping.rs` searches the same rules in process.
 
 use super::backup_rotation::list;
@@ -49,7 +49,7 @@ impl BackupSearch {
 
     fn step(&mut self) {
         let cluster = usize::from(self.dice.one_in(4));
-        match self.dice.below(14) {
+        match self.dice.below(15) {
             0 => drop(self.peer(cluster).json("POST", &format!("/pins/{}", cid_of(self.changes % 3)))),
             1 => {
                 let name = self.add(cluster, "rotten");
@@ -70,6 +70,7 @@ impl BackupSearch {
                 }
             }
             4..=6 => self.back_up(0, None),
+            7 => self.restart_second(),
             _ => {
                 let options: [&[&str]; 6] = [
                     &["--content"],
@@ -84,6 +85,25 @@ impl BackupSearch {
                 self.back_up(cluster, Some(options));
             }
         }
+    }
+
+    /// A stop rotates the pin lists in the peer's own `backups`, which is the same folder here.
+    fn restart_second(&mut self) {
+        let lists = |search: &Self| {
+            Vec::from_iter(
+                search
+                    .backups
+                    .keys()
+                    .map(|number| fs::read(Path::new(&search.folder).join(list(*number))).ok()),
+            )
+        };
+        let before = lists(self);
+        self.add(1, "file");
+        let peer = &mut self.clusters[1].peers[0];
+        peer.stop();
+        peer.start(&["daemon"]);
+        peer.wait_candidates(1);
+        assert!(lists(self) == before, "a stop has changed a backup");
     }
 
     /// Without options, the schedule makes the backup.
@@ -148,6 +168,9 @@ fn a_good_backup_restores_and_the_last_one_stays() {
         };
         let files = vec![search.add(0, "file")];
         search.peer(0).does(&[SET_UP, &["--keep=18"]].concat());
+        let own = search.peer(1).folder.join("backups");
+        let _ = fs::remove_dir_all(&own);
+        std::os::unix::fs::symlink(&search.folder, own).unwrap();
         search.backups.insert(1, SavedBackup { cluster: 0, files, was_good: true });
         (0..NIGHTS).for_each(|_| search.back_up(0, None));
         (0..50).for_each(|_| search.step());

@@ -8,6 +8,7 @@ use serde_json::{json, Value};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
 use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
+use support::files::becomes;
 use support::kubo::KuboDaemon;
 use support::node_cluster::{error_of, listed, status_of, Node, NodeCluster, NEVER};
 use support::wait_for;
@@ -414,4 +415,31 @@ fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
     for cid in [&cid, &new] {
         fold.wait_held(cid, &[0, 1, 2]);
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn two_peers_on_one_kubo_do_not_unpin_each_others_copies() {
+    let Some(kubo) = KuboDaemon::start(None) else { return };
+    let mut cluster = Cluster::with(2, |_, config| {
+        config["ipfs_connector"] = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
+    });
+    let [first, second] = &mut cluster.peers[..] else { panic!("two peers") };
+    first.runs("peers vote p1 off");
+    first.wait_voters(1);
+    let cid = kubo.add(b"the only copy", &["--pin=false"]);
+    first.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", first.id()));
+    first.wait_status(&cid, "pinned", 1);
+    becomes(true, || first.folder.join("raft/shared-node").exists());
+    first.runs("drain p0");
+    let status = |peer: &Peer| peer.json("GET", &format!("/pins/{cid}?local=true")).to_string();
+    becomes(true, || status(first).contains("has the same IPFS node"));
+
+    second.stop();
+    first.restart_past_first_comparison();
+    first.ctl(&["recover", "--local", &cid]);
+    becomes(true, || status(first).contains("has the same IPFS node"));
+    assert!(kubo.has_pinned(&cid, "recursive"));
+    first.runs(&format!("pin rm --no-status {cid}"));
+    becomes(false, || kubo.has_pinned(&cid, "recursive"));
 }

@@ -115,6 +115,27 @@ fn explorer_and_finder_leave_one_file_and_no_versions() {
 }
 
 #[test]
+fn a_file_that_finder_has_deleted_comes_back_with_its_attributes() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    peer.runs("mkdir whole");
+    for name in ["a", "._a", "b", "._b", "._c", ".DS_Store", "whole/d", "whole/._d"] {
+        peer.put(name, format!("the content of {name}"));
+    }
+    for name in ["a", "._a", "._b", "b", "._c", ".DS_Store", "whole"] {
+        assert_eq!(peer.dav(&format!("DELETE {name}"), &[], "").status, 204);
+    }
+    assert_eq!(peer.json("GET", "/removed")["count"], 3);
+    peer.runs("mkdir b; removed --restore a; removed --restore b; removed --restore whole/d");
+    peer.runs("removed --restore ._c");
+    assert_eq!(
+        ["._a", "._b%20(2)", "._c", "whole/._d"].map(|path| peer.read(path)),
+        ["._a", "._b", "._c", "whole/._d"].map(|name| format!("the content of {name}"))
+    );
+    assert_eq!(peer.json("GET", "/removed?search=Store")["count"], 0);
+}
+
+#[test]
 fn writers_who_meet_lose_nothing() {
     let cluster = Cluster::of(2);
     let (slow, fast) = (&cluster.peers[0], &cluster.peers[1]);

@@ -5,6 +5,7 @@
 //! `PINFOLD_SEQUENCES=N` tries N seeds, starting at `PINFOLD_SEED`.
 
 mod backups;
+mod by_cid;
 mod disasters;
 mod driver;
 mod household;

@@ -103,7 +103,10 @@ fn returned_with_the_only_copy() -> (Cluster, String) {
         survivor.json("GET", &format!("/allocations/{cid}"))["allocations"].take()
     });
     survivor.stop();
-    survivor.edit(|config| config["cluster"]["disable_repinning"] = true.into());
+    // Either board may lead, and would move the pin back to the one that has it.
+    for board in [&*survivor, holder] {
+        board.edit(|config| config["cluster"]["disable_repinning"] = true.into());
+    }
     survivor.start(&["daemon"]);
     holder.rejoin(survivor);
     (cluster, cid)

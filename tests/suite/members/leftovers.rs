@@ -142,10 +142,12 @@ fn pins_that_have_lost_their_raft_data_are_kept_and_shown_only_on_a_board() {
     std::fs::remove_dir_all(board.folder.join("raft")).expect("removed");
     board.start(&["daemon"]);
     board.says(&["leftovers"], &cid);
-    let seen = board.add_user("ann", &[]).send(board, "GET", "/leftovers", &Value::Null).text();
+    let admin = board.add_user("ann", &[]);
+    let seen = admin.send(board, "GET", "/leftovers", &Value::Null).text();
     assert!(seen.contains("\"count\":1") && !seen.contains(&cid), "{seen}");
     board.does(&["ipfs", "gc"]);
     assert!(board.stores(&cid));
+    assert_eq!(admin.status(board.rest(), &format!("GET /ipfs/{cid}")), 403);
     board.does(&["leftovers", "--forget", &cid]);
     board.does(&["ipfs", "gc"]);
     assert!(!board.stores(&cid));

@@ -5,7 +5,8 @@ use crate::support;
 use serde_json::json;
 use support::cluster::{cid_of, Cluster, Peer, SECRET};
 use support::files::becomes;
-use support::http::{multipart, send, Answer};
+use support::http::Answer;
+use support::logins::Login;
 
 /// `count` boards on separate machines. The last `full` of them have only 10 MB of storage.
 fn boards(count: usize, full: usize) -> Cluster {
@@ -112,12 +113,8 @@ fn exchange_uploads_with(release: &str) {
     }
 }
 
-/// Posts a file to Kubo's API.
-pub(crate) fn post(peer: &Peer, call: &str, body: &[u8]) -> Answer {
-    let part = vec![("Content-Disposition".into(), "form-data; name=\"file\"; filename=\"f\"".into())];
-    let (kind, form) = multipart(&[(part, body.to_vec())]);
-    let headers = [("Content-Type".into(), kind)];
-    send(peer.proxy(), "POST", &format!("/api/v0/{call}"), &headers, Some(&form)).expect("an answer")
+fn post(peer: &Peer, call: &str, body: &[u8]) -> Answer {
+    Login::default().post_file(peer, &format!("/api/v0/{call}"), body)
 }
 
 #[test]

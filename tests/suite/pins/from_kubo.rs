@@ -154,6 +154,14 @@ fn a_board_that_leaves_its_kubo_keeps_its_files_as_files() {
     assert!(import(board, &kubo, &[]).1.contains("--former-node=yes"));
     assert!(import_all(board, &kubo, &["--former-node=yes"]).contains("Not pinned again: 1 pin"));
     assert!(!board.pinned_cids().contains(&diary));
+
+    // A board that joins again starts without its record.
+    std::fs::remove_file(board.folder.join("raft/pins-in-kubo")).expect("removed");
+    let later = kubo.add(b"also pinned by hand", &[]);
+    kubo.ok(&["pin", "add", "--name=mine", &later]);
+    let (code, text) = import(board, &kubo, &["--former-node=yes"]);
+    assert!(code == 1 && text.contains(&format!("not moved: pin {diary}: it may be a private")), "{text}");
+    assert_eq!([&diary, &own, &later].map(|cid| board.pinned_cids().contains(cid)), [false, true, true]);
 }
 
 #[test]

@@ -78,13 +78,17 @@ fn a_file_that_is_deleted_or_renamed_and_written_again_is_private_from_its_first
     board.put("letter", "dear bank");
     board.runs("private diary; private letter; public --all; rm diary");
     // Unlike the drive, this call makes no second commit that joins the two files.
-    crate::pins::acknowledgements::post(board, "files/write?arg=/diary&create=true", b"two");
+    Login::default().post_file(board, "/api/v0/files/write?arg=/diary&create=true", b"two");
     let status = |cid: &String| get(board, &format!("/ipfs/{cid}?format=raw")).status;
     let diary = board.does(&["ls", "--cid", "diary"]);
     board.runs("mv letter letter~");
-    let (saved, open) = (board.put("letter", "three"), board.put("open", "four"));
+    let saved = board.put("letter", "three");
+    // The file that was renamed has the mark, and the one that was deleted before has none.
+    board.put("note", "a draft");
+    board.runs("rm note; mv letter~ note; mv note note~");
+    let (note, open) = (board.put("note", "five"), board.put("open", "four"));
     becomes(200, || status(&open));
-    assert_eq!([&diary, &saved].map(status), [404; 2]);
+    assert_eq!([&diary, &saved, &note].map(status), [404; 3]);
 }
 
 #[test]

@@ -79,14 +79,23 @@ struct Node {
 impl Node {
     /// Refuses arguments that lead to private files.
     async fn check_paths(&self, call: &NodeCall) -> Result<()> {
+        let reads_all = match call.command.does {
+            CommandAction::Refs => call.flag("recursive", false),
+            action => matches!(action, CommandAction::Get | CommandAction::DagExport),
+        };
         for text in call.args.iter().take(call.command.does.content_paths()) {
             // The command refuses what this cannot parse, or takes it for a path in the tree.
-            let Some(path) = path::Path::parse(text).ok().filter(|path| !path.segments.is_empty()) else {
+            let Ok(path) = path::Path::parse(text) else { continue };
+            let (mut found, has_path) = (path.root, !path.segments.is_empty());
+            if !(has_path || reads_all) || !self.tree.guards_below(&path.root).await? {
                 continue;
-            };
-            if self.tree.guards_below(&path.root).await? {
-                let found = path::follow(&*self.embedded()?.reader(call.offline), path).await?;
-                self.tree.check_found(found.cid).await?;
+            }
+            if has_path {
+                found = path::follow(&*self.embedded()?.reader(call.offline), path).await?.cid;
+                self.tree.check_found(found).await?;
+            }
+            if reads_all {
+                self.tree.check_linked(found, !call.offline).await?;
             }
         }
         Ok(())

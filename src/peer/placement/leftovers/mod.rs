@@ -26,12 +26,14 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use list::FormerPin;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::{IpfsPin, WantedRoot, WantedWhere};
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::PinMode;
+use pinfold_state::tree::{hidden_garbage, Lookup as _, Op, StoredCid, TreeChange};
+use pinfold_state::{version, Command, PinMode};
 use pinfold_tracker::fingerprints::{Fingerprint, SortedFingerprints};
 use report::Undecided;
 use std::collections::HashSet;
@@ -206,7 +208,9 @@ impl PlacementService {
             for pin in page {
                 if self.is_tracked(&pin.cid)? {
                     self.leftovers.settled.lock().insert(fingerprint(&pin.cid));
-                } else if self.is_allocated_here(&pin.cid)? {
+                } else if self.is_allocated_here(&pin.cid)?
+                    || self.local.tracker().sharing_holder(self.local.find(&pin.cid)?).await?.is_some()
+                {
                     report.is_waiting = true;
                 } else if self.local.find(&pin.cid)?.is_some() {
                     surplus.push(pin.cid);
@@ -218,6 +222,7 @@ impl PlacementService {
             report.is_waiting |= freed.len() < surplus.len();
             freed.extend(self.deleted_among(&unwanted).await?);
             unwanted.retain(|pin| !freed.contains(&pin.cid));
+            self.hide_private(&unwanted).await?;
             for pin in unwanted {
                 let is_chosen = match deletion {
                     Deletion::None => false,
@@ -238,6 +243,21 @@ impl PlacementService {
         let (leftovers, state) = (self.leftovers.clone(), self.local.state.clone());
         runtime::unblock(move || leftovers.remove_settled(&*state)).await?;
         Ok(report)
+    }
+
+    /// This cluster has no entries that would say who may read these pins.
+    async fn hide_private(&self, pins: &[FormerPin]) -> Result<()> {
+        let (tree, mut ops) = (self.local.tree(), Vec::new());
+        for pin in pins.iter().filter(|pin| !pin.is_common) {
+            ops.extend(
+                (!hidden_garbage::contains(&tree, &pin.cid)?).then_some(Op::HideGarbage(StoredCid(pin.cid))),
+            );
+        }
+        if ops.is_empty() || !tree.speaks(version::HIDDEN_GARBAGE)? {
+            return Ok(());
+        }
+        let change = TreeChange { at: Timestamp::now().unix_nanos(), ops };
+        self.local.consensus.propose(Command::Tree(change)).await.map(drop)
     }
 
     async fn is_absent(&self, cid: Cid) -> Result<bool> {

@@ -15,7 +15,6 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::Viewer;
-use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
 use std::hash::BuildHasher as _;
 use std::time::Duration;
@@ -119,11 +118,6 @@ pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
 }
 
 impl PlacementService {
-    fn boards_in_reach(&self) -> impl Iterator<Item = Member> + '_ {
-        let consensus = &self.local.consensus;
-        consensus.members().into_iter().filter(|member| !member.witness && consensus.answers(member))
-    }
-
     fn leftover_handle(&self, board: PeerId, pin: &Leftover) -> String {
         format!("{:016x}", self.leftovers.handles.hash_one((board, &pin.cid)))
     }
@@ -142,7 +136,7 @@ impl PlacementService {
     /// The boards in reach that have leftovers, each with at most `limit` of them.
     #[boxed]
     pub async fn boards_with_leftovers(&self, limit: u32) -> Vec<BoardLeftovers> {
-        let asked = self.boards_in_reach().map(|board| async move {
+        let asked = self.local.consensus.answering_holders().into_iter().map(|board| async move {
             let (count, pins) = self.local.rpc.ask(board.peer_id, &LIST, &limit).await.ok()?;
             (count > 0).then(|| BoardLeftovers {
                 peer: board.peer_id.to_string(),
@@ -171,7 +165,7 @@ impl PlacementService {
     pub async fn delete_listed_leftovers(&self, by: &Principal, handles: &[String]) -> Result<()> {
         by.check_admin("delete leftovers")?;
         self.local.check_writable()?;
-        let asked = self.boards_in_reach().map(|board| async move {
+        let asked = self.local.consensus.answering_holders().into_iter().map(|board| async move {
             self.delete_listed_on(board.peer_id, handles).await.map_err(|error| error.context(&board.name))
         });
         if self.record_deletions(by, join_all(asked).await).await? == 0 && !handles.is_empty() {
@@ -214,7 +208,7 @@ impl PlacementService {
         by.check_admin("delete leftovers")?;
         self.local.check_writable()?;
         let key = &only.map(|cid| cid.to_bytes());
-        let asked = self.boards_in_reach().map(|board| async move {
+        let asked = self.local.consensus.answering_holders().into_iter().map(|board| async move {
             match self.local.rpc.ask(board.peer_id, &DELETE, key).await {
                 Err(error) if DELETE.is_unknown(&error) => Ok(0),
                 answer => answer.map_err(|error| error.context(&board.name)),

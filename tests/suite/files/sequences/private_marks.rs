@@ -18,6 +18,9 @@ const STEPS: usize = 24;
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Write(&'static str),
+    /// As programs save: the old file is first deleted, or renamed and deleted afterwards.
+    Resave(&'static str),
+    SaveByRename(&'static str),
     Merge(&'static str),
     ReplaceFolder,
     Copy(&'static str),
@@ -41,6 +44,8 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
         *dice.pick(&[
             Write(file),
             Write(file),
+            Resave(file),
+            SaveByRename(file),
             Merge(inner),
             ReplaceFolder,
             Copy(entry),
@@ -78,18 +83,22 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
     let (board, number, backup) = (&cluster.peers[0], times.len(), cluster.local("backup", &[]));
     let (runs, exists) =
         (|args: &[&str]| board.ctl(args).status.success(), |path| content_of(board, path).is_some());
+    let drive = |method: &str, path: &str, to: &str| {
+        let body = if method == "PUT" { number.to_string() } else { String::new() };
+        board.dav(&format!("{method} {path}"), &[("Destination", &format!("/dav/{to}"))], body).status < 300
+    };
     match step {
-        Step::Write(path) => {
-            exists(path) && board.dav(&format!("PUT {path}"), &[], number.to_string()).status < 300
+        Step::Write(path) => exists(path) && drive("PUT", path, ""),
+        Step::Resave(path) => exists(path) && drive("DELETE", path, "") && drive("PUT", path, ""),
+        Step::SaveByRename(path) => {
+            let old = format!("{path}~");
+            exists(path) && drive("MOVE", path, &old) && drive("PUT", path, "") && drive("DELETE", &old, "")
         }
         Step::Merge(path) => exists(path) && upload(cluster, &[path], number, "--merge"),
         Step::ReplaceFolder => {
             FILES[1..].iter().copied().any(exists) && upload(cluster, &FILES[1..], number, "-Q")
         }
-        Step::Copy(path) => {
-            board.dav(&format!("COPY {path}"), &[("Destination", &format!("/dav/copy{number}"))], "").status
-                < 300
-        }
+        Step::Copy(path) => drive("COPY", path, &format!("copy{number}")),
         Step::MoveOut(path) => runs(&["mv", path, &format!("moved{number}")]),
         Step::Remove(path) => runs(&["rm", path]),
         Step::Undelete(path) => runs(&["removed", "--restore", path]),

@@ -1,0 +1,73 @@
+//! The hashes of restricted files and folders that have no entry any more, but whose blocks may still be stored.
+//!
+//! Rights go by entries, so without this list anybody who knows such a CID could read the content until the
+//! next collection.
+
+use super::apply::TreeEditor;
+use super::{opens_wider, rows, EntryId, Lookup, NodePath, LINKED, REMOVED, ROOT};
+use crate::codec::check_cid;
+use crate::version;
+use cid::{Cid, Hash};
+use pinfold_base::error::{Error, Result};
+
+/// Stores know blocks only by their hashes, so any codec serves to ask for one.
+const RAW: u64 = 0x55;
+
+fn key(cid: &Cid) -> Vec<u8> {
+    [rows::HIDDEN_GARBAGE, &cid.hash().to_bytes()].concat()
+}
+
+fn discard_key(top: EntryId) -> Vec<u8> {
+    [rows::RESTRICTED_DISCARD, &top.to_be_bytes()].concat()
+}
+
+pub fn contains(state: &impl Lookup, cid: &Cid) -> Result<bool> {
+    Ok(check_cid(cid).is_ok() && state.row(&key(cid))?.is_some())
+}
+
+pub fn is_empty(state: &impl Lookup) -> Result<bool> {
+    Ok(page(state, None, 1)?.is_empty())
+}
+
+/// A part of the list, as raw CIDs.
+pub fn page(state: &impl Lookup, after: Option<&Cid>, limit: usize) -> Result<Vec<Cid>> {
+    let after = after.map(|cid| cid.hash().to_bytes()).unwrap_or_default();
+    let damaged = |_| Error::corrupt("the list of deleted private files is damaged");
+    let rows = state.rows(rows::HIDDEN_GARBAGE, &after, limit)?;
+    rows.iter().map(|(hash, _)| Ok(Cid::new_v1(RAW, Hash::from_bytes(hash).map_err(damaged)?))).collect()
+}
+
+impl TreeEditor<'_> {
+    pub(super) fn set_hidden_garbage(&mut self, cid: &Cid, is_hidden: bool) -> Result<()> {
+        self.txn.replace(key(cid), is_hidden.then(Vec::new))
+    }
+
+    /// Call this before an entry is discarded, which ends its permissions. The content of a remnant lives on in the
+    /// entry that has moved.
+    pub(super) fn note_discard(&mut self, path: &NodePath) -> Result<()> {
+        if [ROOT, REMOVED, LINKED].contains(&path.area())
+            && path.remnant().is_none()
+            && self.txn.speaks(version::HIDDEN_GARBAGE)?
+            && opens_wider(self.txn.access(path)?.as_ref(), None)
+        {
+            self.txn.replace(discard_key(path.node.id), Some(Vec::new()))?;
+        }
+        Ok(())
+    }
+
+    /// Call this before a discarded entry is deleted. The entry that was discarded itself comes last.
+    pub(super) fn hide_if_restricted(&mut self, path: &NodePath) -> Result<()> {
+        let Some(top) = path.top() else { return Ok(()) };
+        if self.txn.row(&discard_key(top.id))?.is_none() {
+            return Ok(());
+        }
+        // Empty files and folders are never private.
+        if let Some(cid) = path.node.cid().filter(|cid| path.node.size > 0 && check_cid(cid).is_ok()) {
+            self.set_hidden_garbage(&cid, true)?;
+        }
+        if top.id == path.node.id {
+            self.txn.replace(discard_key(top.id), None)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! What was deleted for good from a private folder stays private for as long as a board has its blocks.
+
+use super::linking::hide_file;
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::logins::{open_to_users, opened, Login};
+
+fn is_refused(peer: &Peer, login: &Login, cid: &str) -> bool {
+    let answer = login.post_file(peer, &format!("/api/v0/block/stat?offline=true&arg={cid}"), b"");
+    answer.text().contains("belongs to a private folder")
+}
+
+/// Collects garbage, and waits until this board has looked at what it hides.
+fn collect(peer: &Peer) {
+    let before = peer.rounds("hidden-garbage");
+    peer.runs("ipfs gc --local");
+    becomes(true, || peer.rounds("hidden-garbage") > before);
+}
+
+#[test]
+fn its_cid_opens_nothing_until_a_collection() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let diary = hide_file(peer).0.to_string();
+    let files = [("sub/will", "to my cat"), ("letter", "dear bank")];
+    let folder = peer.does(&["add", "-Q", "--into", "own", &cluster.local("papers", &files)]);
+    let will = peer.does(&["ls", "--cid", "own/papers/sub/will"]);
+    let (common, admin) = (peer.put("note", "for all"), peer.add_user("boss", &[]));
+    peer.runs("rm own/diary own/papers note; removed --empty");
+    becomes(0, || peer.pinned_cids().len());
+
+    for cid in [&diary, &folder, &will] {
+        let read = |api| admin.status(api, &format!("GET /ipfs/{cid}"));
+        let pinned = admin.status(peer.rest(), &format!("POST /pins/{cid}"));
+        assert_eq!([read(peer.rest()), read(peer.gateway()), pinned], [403; 3]);
+    }
+    assert_eq!(admin.ask(peer, &format!("GET /ipfs/{common}"), "").1, "for all");
+    assert_eq!(peer.does(&["cat", &will]), "to my cat");
+
+    let script = Login::named(peer, &["script"]);
+    script.post_file(peer, "/api/v0/block/put", b"dear diary");
+    assert_eq!([&script, &admin].map(|login| is_refused(peer, login, &diary)), [false, true]);
+
+    collect(peer);
+    becomes([false; 3], || [&diary, &folder, &will].map(|cid| is_refused(peer, &admin, cid)));
+}
+
+#[test]
+fn the_same_content_stays_readable_in_a_common_folder_and_in_a_pin() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    hide_file(peer);
+    let add = |name, flag, text| peer.does(&["add", "-Q", flag, &cluster.local(name, &[("file", text)])]);
+    add("album", "--name=album", "a photo");
+    let site = add("site", "--no-pin", "a script");
+    peer.does(&["pin", "add", "--wait", &site]);
+    let cids = ["a photo", "a script"].map(|text| peer.put("own/copy", text));
+    peer.runs("rm own/copy; removed --empty");
+    becomes(false, || cids.iter().any(|cid| peer.pinned_cids().contains(cid)));
+    let admin = peer.add_user("boss", &[]);
+    let read = cids.map(|cid| admin.ask(peer, &format!("GET /ipfs/{cid}"), "").1);
+    assert_eq!(read, ["a photo", "a script"]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn it_stays_hidden_until_every_board_has_collected_it() {
+    let mut cluster = Cluster::with(3, |_, config| open_to_users(config));
+    let [first, second, third] = &mut cluster.peers[..] else { panic!("three peers") };
+    let (diary, admin) = (hide_file(first).0.to_string(), first.add_user("boss", &[]));
+    first.wait_status(&diary, "pinned", 3);
+    third.stop();
+    first.runs("rm own/diary; removed --empty");
+    collect(second);
+    collect(first);
+    assert!(!first.stores(&diary) && is_refused(first, &admin, &diary));
+
+    third.start(&["daemon"]);
+    first.wait_candidates(3);
+    collect(first);
+    assert_eq!(admin.status(first.rest(), &format!("GET /ipfs/{diary}")), 403);
+    collect(third);
+    becomes(false, || is_refused(first, &admin, &diary));
+}
