@@ -28,6 +28,8 @@ use std::time::{Duration, Instant};
 
 /// Default number of seeds.
 const PLAIN: u64 = 20;
+/// Seeds that have found a fault, and run besides the default ones.
+const KEPT: [u64; 1] = [84];
 /// The name that filters are matched against.
 const NAME: &str = "sim::seeds";
 /// One seed in this many is run twice, to check that runs are deterministic.
@@ -286,6 +288,9 @@ fn main() -> ExitCode {
     println!("\nrunning 1 test");
     println!("seeds from {first}");
     hall.run(first, first.saturating_add(seeds), deadline, threads);
+    if args.seeds.is_none() && !unbounded {
+        KEPT.into_iter().filter(|seed| *seed > seeds).for_each(|seed| hall.one(seed));
+    }
     let seconds = begin.elapsed().as_secs_f64();
     let total = hall.total.into_inner().expect("no thread panics here");
     let failures = hall.failures.into_inner().expect("no thread panics here");

@@ -145,7 +145,7 @@ impl Files {
             // Before the move, so that a stop in between leaves nothing public in a private folder.
             if let Some(hidden) = placed.hidden.take() {
                 self.end_marks(&hidden).await?;
-                // The other files of its pin need pins of their own to stay common.
+                // It may share a pin with files that stay common.
                 ops.extend((hidden.is_bundled() || hidden.is_folder()).then_some(Op::Review));
             }
             if let Some(from) = placed.leaves.take() {

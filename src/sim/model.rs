@@ -230,7 +230,7 @@ impl Model {
             Op::MembershipKey => (),
             Op::Change(command) => {
                 let mut others = self.others_at(at).cloned().unwrap_or_default();
-                others.take(&command)?;
+                others.take(&command, self.version_at(at))?;
                 self.others.push((at, others));
             }
         }

@@ -82,8 +82,8 @@ fn fault(fault: DecodeError) -> Error {
 /// A simple second implementation of a family's commands, on plain values instead of rows. The simulator
 /// checks every peer against it (see `sim::model`).
 pub trait ReferenceModel<C>: Clone + Debug + Default + PartialEq {
-    /// Applies a command, or returns the kind of error with which every peer must refuse it.
-    fn take(&mut self, command: &C) -> std::result::Result<(), Kind>;
+    /// Applies a command at a cluster version, or returns the kind of error with which every peer must refuse it.
+    fn take(&mut self, command: &C, version: u16) -> std::result::Result<(), Kind>;
 
     /// Builds the model from a peer's actual state, for comparison.
     fn shown(state: &dyn StateStore) -> Result<Self>;
@@ -91,7 +91,7 @@ pub trait ReferenceModel<C>: Clone + Debug + Default + PartialEq {
 
 /// For families that the simulator models separately, or does not check.
 impl<C> ReferenceModel<C> for () {
-    fn take(&mut self, _command: &C) -> std::result::Result<(), Kind> {
+    fn take(&mut self, _command: &C, _version: u16) -> std::result::Result<(), Kind> {
         Ok(())
     }
 
@@ -156,9 +156,9 @@ macro_rules! families {
         }
 
         impl ReferenceModel<Command> for Models {
-            fn take(&mut self, command: &Command) -> std::result::Result<(), Kind> {
+            fn take(&mut self, command: &Command, version: u16) -> std::result::Result<(), Kind> {
                 match command {
-                    $( Command::$name(change) => self.$name.take(change), )+
+                    $( Command::$name(change) => self.$name.take(change, version), )+
                 }
             }
 

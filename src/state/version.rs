@@ -233,6 +233,10 @@ impl CommandFamily for RaiseVersion {
         if (ROLES..ENDING_LINKS).contains(&from) && to >= ENDING_LINKS {
             super::tree::end_links_without_token(txn)?;
         }
+        // Pins of common folders may have files that have left for private ones.
+        if (CLAIM_CHECKS..HIDDEN_GARBAGE).contains(&from) && to >= HIDDEN_GARBAGE {
+            super::tree::ask_for_review(txn)?;
+        }
         Ok((Outcome::Done, Vec::new()))
     }
 }

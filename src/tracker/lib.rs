@@ -34,7 +34,7 @@ mod scan;
 mod schedule;
 #[cfg(test)]
 mod scripts;
-mod shared_node;
+pub mod shared_node;
 #[cfg(test)]
 mod tests;
 

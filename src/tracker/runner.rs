@@ -940,7 +940,7 @@ async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pen
     }
     if let Some(holder) = inner.sharing_holder(inner.pin(&job.key)?).await? {
         return Err(Error::conflict(format!(
-            "this pin stays, because its holder {holder} has the same IPFS node: give each peer a node of its own"
+            "this pin stays, because its holder {holder} uses the same IPFS daemon: remove one of the two peers"
         )));
     }
     if is_copy_lost(inner, job).await? {

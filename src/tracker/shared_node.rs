@@ -9,14 +9,15 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::Pin;
 
-pub(super) const FILE: &str = "shared-node";
+/// In the folder of the log.
+pub const FILE: &str = "shared-node";
 
 fn fingerprint(peer: &PeerId) -> Fingerprint {
     Fingerprint::of(&peer.to_bytes())
 }
 
 impl Tracker {
-    /// Records whether the IPFS node of a member has the same identity as ours.
+    /// Records whether a member uses our IPFS daemon.
     pub async fn note_shared_node(&self, peer: PeerId, is_shared: bool) -> Result<()> {
         let Some(file) = self.inner.sharing_peers() else { return Ok(()) };
         runtime::unblock(move || {
@@ -30,11 +31,6 @@ impl Tracker {
         })
         .await
     }
-
-    /// A holder of this pin that uses our IPFS daemon too.
-    pub async fn sharing_holder(&self, pin: Option<Pin>) -> Result<Option<PeerId>> {
-        self.inner.sharing_holder(pin).await
-    }
 }
 
 impl Inner {
@@ -43,6 +39,7 @@ impl Inner {
         self.shared_node.clone().filter(|_| self.ipfs.embedded().is_none() && self.ipfs.away().is_none())
     }
 
+    /// A holder of this pin that uses our IPFS daemon too.
     pub(super) async fn sharing_holder(&self, pin: Option<Pin>) -> Result<Option<PeerId>> {
         let Some((pin, file)) = pin.zip(self.sharing_peers()) else { return Ok(None) };
         let peers = runtime::unblock(move || file.read()).await?;

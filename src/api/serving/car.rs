@@ -62,8 +62,12 @@ pub(crate) async fn salvage(
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let blocks =
         BlockReader::of(files.backup_reader(&[pin.to_string()]).await?, FIRST_BLOCKS_TIMEOUT, memory);
-    files.check_whole_pin(pin).await?;
-    let salvage = SalvageWalk { walk: BlockWalk::new(blocks.clone(), pin), files, pin, roots: None };
+    let (walk, roots) = if files.may_read_whole(pin).await? {
+        (BlockWalk::new(blocks.clone(), pin), None)
+    } else {
+        (BlockWalk::without_root(blocks.clone()), Some(files.files_of_pin(pin)))
+    };
+    let salvage = SalvageWalk { walk, files, pin, roots };
     let found = stream::try_unfold(salvage, |mut salvage| async move {
         Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))
     });

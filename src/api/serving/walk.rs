@@ -76,10 +76,14 @@ impl BlockWalk {
         BlockWalk { blocks, waiting, memory: BUDGET.empty(), visited, repeats, follows_links: true, ahead: 0 }
     }
 
+    pub(crate) fn without_root(blocks: Arc<dyn BlockGetter>) -> Self {
+        BlockWalk { waiting: Vec::new(), ..BlockWalk::new(blocks, Cid::default()) }
+    }
+
     /// A walk of these blocks alone, in their order.
     pub(crate) fn only(blocks: Arc<dyn BlockGetter>, cids: Vec<Cid>) -> Self {
         let waiting = cids.into_iter().rev().map(PendingBlock::new).collect();
-        BlockWalk { waiting, follows_links: false, ..BlockWalk::new(blocks, Cid::default()) }
+        BlockWalk { waiting, follows_links: false, ..BlockWalk::without_root(blocks) }
     }
 
     /// Walks below one more root.

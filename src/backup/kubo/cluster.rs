@@ -30,14 +30,25 @@ impl Destination<'_> {
         self.survey_cids(check, pins.iter().map(|pin| (pin.cid, pin.is_direct)).collect())
     }
 
+    /// Keeps content that gets no lasting claim from being read by its CID.
+    pub fn hide(self, pins: Vec<(StoredCid, bool)>) -> Outcome {
+        if pins.is_empty() {
+            return Ok(());
+        }
+        let survey = PinSurvey { source: self.source.to_owned(), check: None, pins, hide: true };
+        self.post::<Value>("/kubo/pins", &json!(survey)).map(drop)
+    }
+
     pub fn survey_cids(
         self,
         check: Option<CopyCheck>,
         pins: Vec<(StoredCid, bool)>,
     ) -> Outcome<Vec<PinFinding>> {
         let count = pins.len();
-        let mut findings: Vec<PinFinding> =
-            self.post("/kubo/pins", &json!(PinSurvey { source: self.source.to_owned(), check, pins }))?;
+        let mut findings: Vec<PinFinding> = self.post(
+            "/kubo/pins",
+            &json!(PinSurvey { source: self.source.to_owned(), check, pins, hide: false }),
+        )?;
         for finding in findings.iter_mut().filter(|_| self.presumes_ended) {
             finding.has_ended |= matches!(finding.kept_by, KeptBy::Nothing | KeptBy::Restore);
         }

@@ -62,6 +62,32 @@ impl KuboPin {
     }
 }
 
+/// Takes out the pins that are only presumed to have ended, with the reason for leaving them.
+pub(super) fn take_doubtful(
+    destination: Destination<'_>,
+    pins: &mut Vec<KuboPin>,
+) -> Outcome<Vec<(KuboPin, String)>> {
+    if !destination.presumes_ended {
+        return Ok(Vec::new());
+    }
+    let why = |pin: &KuboPin| {
+        format!(
+                "it may be a private file that the cluster has deleted, and this board cannot tell: if it is yours, name \
+                 it with `ipfs pin add --recursive={} --name NAME CID`, and run this again",
+                !pin.is_direct
+            )
+    };
+    let (findings, mut doubtful) = (destination.survey(None, pins)?, Vec::new());
+    for (pin, finding) in std::mem::take(pins).into_iter().zip(findings) {
+        if pin.name.is_empty() && finding.has_ended {
+            doubtful.push((pin.clone(), why(&pin)));
+        } else {
+            pins.push(pin);
+        }
+    }
+    Ok(doubtful)
+}
+
 impl Copier<'_> {
     /// The line of a pin list, which asks either for a plain pin or only for the import's own claim.
     fn line(&self, pin: &KuboPin, finding: &PinFinding, origin: Origin) -> Vec<u8> {
@@ -87,9 +113,15 @@ impl Copier<'_> {
         origin == Origin::Pin && !(self.options.was_node == Some(true) && pin.may_be_a_peers(finding))
     }
 
+    fn has_ended(&self, pin: &KuboPin, finding: &PinFinding, origin: Origin) -> bool {
+        origin == Origin::Pin && finding.has_ended && !self.is_plain(pin, finding, origin)
+    }
+
     /// Sends what the cluster lacks of a page of pins. A retry leaves nothing out.
     pub fn send(&mut self, pins: &[KuboPin], origin: Origin, is_retry: bool) -> Outcome {
         let findings = self.destination.survey(Some(CopyCheck::Pinned), pins)?;
+        let ended = pins.iter().zip(&findings).filter(|(pin, finding)| self.has_ended(pin, finding, origin));
+        self.destination.hide(ended.map(|(pin, _)| (pin.cid, pin.is_direct)).collect())?;
         let kubo = self.kubo;
         let mut waiting = pins.iter().zip(findings).map(|(pin, finding)| {
             let needs_blocks = is_retry || !finding.copies.whole || finding.copies.lacking;
@@ -98,9 +130,7 @@ impl Copier<'_> {
         let mut started = VecDeque::from_iter(waiting.by_ref().take(READ_AHEAD));
         while let Some((pin, finding, root)) = started.pop_front() {
             started.extend(waiting.next());
-            let has_ended =
-                origin == Origin::Pin && finding.has_ended && !self.is_plain(pin, &finding, origin);
-            self.ended += u64::from(has_ended && !is_retry);
+            self.ended += u64::from(self.has_ended(pin, &finding, origin) && !is_retry);
             let (cid, line) = (pin.cid.0, self.line(pin, &finding, origin));
             match root.map(block_on) {
                 Some(Ok(root)) => {
@@ -136,24 +166,6 @@ impl Copier<'_> {
         let is_whole = !archive.has_skipped_stored && archive.damage.is_none();
         self.broken.extend(archive.damage.map(|why| (pin.key(), why)));
         Ok(is_whole)
-    }
-
-    /// Takes out the pins that are only presumed to have ended, with the reason for leaving them.
-    pub fn take_doubtful(&self, pins: &mut Vec<KuboPin>) -> Outcome<Vec<(KuboPin, String)>> {
-        if !self.destination.presumes_ended {
-            return Ok(Vec::new());
-        }
-        let why = "it may be a private file that the cluster has deleted, and this board cannot tell: if it is yours, \
-            name it with `ipfs pin add --name NAME CID`, and run this again";
-        let (findings, mut doubtful) = (self.destination.survey(None, pins)?, Vec::new());
-        for (pin, finding) in std::mem::take(pins).into_iter().zip(findings) {
-            if pin.name.is_empty() && finding.has_ended {
-                doubtful.push((pin, why.to_owned()));
-            } else {
-                pins.push(pin);
-            }
-        }
-        Ok(doubtful)
     }
 
     /// Returns those of the sent pins that no board holds whole, with the reasons.

@@ -22,7 +22,7 @@ pub use unfinished::unfinished_pins;
 
 use crate::restore::sending::{PinSender, RestoreRules};
 use cluster::Destination;
-use copying::{Copier, Origin};
+use copying::{take_doubtful, Copier, Origin};
 use hyper::Method;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::block_on;
@@ -150,7 +150,7 @@ fn copy(mut copier: Copier<'_>, contents: &KuboContents, report: &mut Report<'_>
     copier.sender.progress.set_label("checking".to_owned());
     for page in contents.pages()? {
         let mut page = page?;
-        let mut left = copier.take_doubtful(&mut page)?;
+        let mut left = take_doubtful(copier.destination, &mut page)?;
         left.extend(copier.settle(page, Origin::Pin)?);
         for (pin, why) in left {
             copier

@@ -2,6 +2,7 @@
 
 use super::archive::{is_outage, start_reading, READ_AHEAD};
 use super::cluster::Destination;
+use super::copying::take_doubtful;
 use super::report::{describe, Report};
 use super::source::{KuboContents, KuboPin};
 use super::ImportOptions;
@@ -21,6 +22,8 @@ pub(super) struct Estimate {
     bytes: u64,
     largest: u64,
     unfinished: usize,
+    /// Pins that are only presumed to have ended.
+    doubtful: usize,
 }
 
 pub(super) fn estimate(
@@ -61,7 +64,11 @@ pub(super) fn estimate(
     // Pins may share blocks, and only UnixFS states sizes.
     let most = if has_unstated { stated.max(repository) } else { stated };
     let bytes = if has_filestore { most } else { most.min(repository) };
-    Ok(Estimate { bytes, largest: largest.min(bytes), unfinished: unfinished.len() })
+    let mut doubtful = 0;
+    for page in contents.pages()?.take_while(|_| destination.presumes_ended) {
+        doubtful += take_doubtful(destination, &mut page?)?.len();
+    }
+    Ok(Estimate { bytes, largest: largest.min(bytes), unfinished: unfinished.len(), doubtful })
 }
 
 impl Estimate {
@@ -93,6 +100,12 @@ impl Estimate {
                 counted(self.unfinished, "incomplete pin")
             ));
         }
+        lines.extend((self.doubtful > 0).then(|| {
+            format!(
+                "Would leave {} without a name, which may be deleted private files.",
+                counted(self.doubtful, "pin")
+            )
+        }));
         let names = Vec::from_iter(contents.keys.iter().map(|key| format!("{:?}", key.name)));
         lines.extend(
             options
@@ -101,7 +114,7 @@ impl Estimate {
                 .then(|| format!("These keys need --kubo-repo FOLDER: {}.", names.join(", "))),
         );
         let sum = json!({
-            "pins": contents.pins,
+            "pins": contents.pins, "doubtful_pins": self.doubtful,
             "unfinished_pins": self.unfinished, "files": contents.files.map(|cid| cid.to_string()), "keys": contents.keys.len(),
             "bytes": self.bytes, "boards_with_room": boards,
         });

@@ -50,6 +50,11 @@ impl NameSearch {
         NameSearch(words.into_iter().map(SearchTerm::new).collect())
     }
 
+    /// Whether the text of the search contains this.
+    pub fn mentions(&self, part: &str) -> bool {
+        self.0.iter().any(|term| term.text.contains(part))
+    }
+
     /// Takes a name or a path. Patterns apply to the last name of a path.
     pub fn matches(&self, path: &str) -> bool {
         let path = simplified(path);

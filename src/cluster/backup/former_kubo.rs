@@ -5,7 +5,7 @@ use pinfold_base::error::{Context as _, Result};
 use pinfold_base::{durable, lookup};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
-use pinfold_tracker::TableReader;
+use pinfold_tracker::{shared_node, TableReader};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -34,8 +34,11 @@ pub fn record_if_switched(state: &Arc<dyn StateStore>, data: &Path, has_store: b
     while let Some((key, _)) = records.next_row()? {
         keys.push(Fingerprint::of(&key));
     }
-    // An empty record still tells that none of Kubo's pins was this peer's.
-    if is_marked || !keys.is_empty() {
+    if FingerprintFile(data.join(shared_node::FILE)).count()? > 0 {
+        // Another member has pinned there too, so a record of this peer's pins would mislead.
+        file.clear();
+    } else if is_marked || !keys.is_empty() {
+        // An empty record still tells that none of Kubo's pins was this peer's.
         keys.sort_unstable();
         keys.dedup();
         file.replace(&keys)?;

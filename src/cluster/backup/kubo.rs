@@ -34,6 +34,9 @@ pub struct PinSurvey {
     pub check: Option<CopyCheck>,
     /// CIDs, and whether their pins are direct.
     pub pins: Vec<(StoredCid, bool)>,
+    /// The blocks of these pins are about to be sent, although they may be those of deleted private files.
+    #[serde(default)]
+    pub hide: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,7 +88,7 @@ impl BackupService {
     pub async fn survey_pins(
         &self,
         by: Principal,
-        PinSurvey { source, check, pins }: PinSurvey,
+        PinSurvey { source, check, pins, hide }: PinSurvey,
     ) -> Result<Vec<PinFinding>> {
         by.check_admin("import from Kubo")?;
         if pins.len() > MAX_BLOCKS {
@@ -94,6 +97,9 @@ impl BackupService {
         // Stored blocks may be those of private files.
         let check = check.filter(|check| *check != CopyCheck::Stored || by.viewer == Viewer::Board);
         let pins = Vec::from_iter(pins.into_iter().map(|(cid, is_direct)| (cid.0, is_direct)));
+        if hide && by.viewer == Viewer::Board {
+            self.placement.hide_garbage(pins.iter().map(|(cid, _)| *cid).collect()).await?;
+        }
         let holdings = match check {
             None => vec![Holding::default(); pins.len()],
             Some(check) => self.placement.holdings(&source, check, &pins).await.map_err(|board| {

@@ -61,6 +61,14 @@ impl FileService {
     }
 }
 
+/// The operations that end a link. A folder's pin may have stayed whole only for it.
+pub(crate) fn ending(link: &Node) -> Vec<Op> {
+    [Op::Discard(link.expected())]
+        .into_iter()
+        .chain((link.body != EntryKind::File).then_some(Op::Review))
+        .collect()
+}
+
 impl Files {
     /// Refuses a link that the caller may not create, or the cluster cannot have yet.
     pub(crate) fn check_link(&self, options: &LinkOptions) -> Result<()> {
@@ -261,9 +269,7 @@ impl Files {
         self.service.local.consensus().majority().await?;
         let link = self.tree.node(id)?.filter(|node| node.folder == LINKED);
         match link {
-            Some(link) if self.managed(link.clone())?.is_some() => {
-                self.commit(vec![Op::Discard(link.expected())]).await?
-            }
+            Some(link) if self.managed(link.clone())?.is_some() => self.commit(ending(&link)).await?,
             None if self.principal.is_admin() => compat::links::revoke(&self.service.local, id).await?,
             _ => return Err(Error::not_found(format!("no such link: {id:016x}"))),
         }

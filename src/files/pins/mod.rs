@@ -13,6 +13,7 @@
 //! | `review` | the leader makes pins match what their entries need |
 //! | `claim_check` | the leader verifies that a pin covers every entry |
 //! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
+//! | `separation` | taking private files out of such a pin |
 //! | `upgrade` | converting named pins to entries |
 
 mod awaited;
@@ -24,6 +25,7 @@ mod folder_copies;
 pub(super) mod pinning;
 mod replacing;
 mod review;
+mod separation;
 mod split;
 mod unpinning;
 mod upgrade;

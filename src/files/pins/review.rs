@@ -4,7 +4,7 @@
 use crate::Files;
 use cid::Cid;
 use futures::TryStreamExt as _;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
@@ -19,9 +19,11 @@ struct PinRequirement {
     pin: Box<Pin>,
     /// The required number of copies, if it differs from the current one.
     factors: Option<ReplicationFactors>,
-    /// The pin is a folder's, and keeps files that want different numbers of copies, or that have left or
-    /// entered a restricted folder.
+    /// The pin is a folder's, and keeps files that want different numbers of copies, or that have left a
+    /// restricted folder.
     is_mixed: bool,
+    /// Everybody sees the pin, and it keeps private files.
+    is_revealing: bool,
     /// The pin belongs to a folder that has changed, and may keep files that are gone.
     is_outdated: bool,
 }
@@ -59,17 +61,23 @@ impl Files {
         let mut findings = runtime::unblocked(PinReader::new(self.tree.0.clone()).iter().filter_map(judge));
         let mut batch = OpBatch::default();
         let mut unfit = Vec::new();
-        while let Some(PinRequirement { pin, factors, is_mixed, is_outdated }) = findings.try_next().await? {
+        while let Some(PinRequirement { pin, factors, is_mixed, is_revealing, is_outdated }) =
+            findings.try_next().await?
+        {
             if let Some(factors) = factors {
                 self.push(&mut batch, vec![self.recount(&pin, factors, Some(asked.clone()))]).await?;
             }
-            if is_mixed || is_outdated {
-                unfit.push((pin, is_mixed, is_outdated));
+            if is_mixed || is_revealing || is_outdated {
+                unfit.push((pin, is_mixed, is_revealing, is_outdated));
             }
         }
         // Replacing a pin can ask for the next review, so it comes last.
         self.commit(batch.take()).await?;
-        for (pin, is_mixed, is_outdated) in unfit {
+        for (pin, is_mixed, is_revealing, is_outdated) in unfit {
+            if is_revealing && !self.is_being_replaced(&pin.cid)? {
+                Box::pin(self.separate_private(&pin)).await?;
+                continue;
+            }
             if self.is_being_replaced(&pin.cid)? || is_outdated && Box::pin(self.prune(&pin, &asked)).await? {
                 continue;
             }
@@ -170,20 +178,15 @@ impl Files {
         let is_withheld = (users.has_removed || has_private)
             && users.has_strays
             && self.service.network.may_share_everything();
-        // Whoever sees the pin would get the private file with it.
-        let is_revealing = || {
-            Ok::<_, Error>(
-                has_private
-                    && !users.is_whole
-                    && users.has_strays
-                    && self.keeps_hidden_files(&pin.cid, &Viewer::Other)?,
-            )
-        };
-        let is_mixed = may_change
-            && (users.wanted_copies.len() > 1 && !is_all_needed
-                || is_scattered
-                || is_withheld
-                || is_revealing()?);
+        let is_mixed =
+            may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
+        let is_revealing = may_change
+            && !is_mixed
+            && has_private
+            && users.has_strays
+            && !pin.name.is_empty()
+            && self.service.local.checks_claims()
+            && self.keeps_private_files(&pin.cid)?;
         let is_outdated = may_change
             && (!users.is_whole
                 || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, &pin.cid)?);
@@ -201,10 +204,11 @@ impl Files {
             users.for_removed.map(|had| if had.highest(files.copies) == had { files.copies } else { had });
         let factors = kept.map_or(factors, |kept| kept.highest(factors));
         let factors = (factors != files.copies).then_some(factors);
-        Ok((is_mixed || is_outdated || factors.is_some()).then(|| PinRequirement {
+        Ok((is_mixed || is_revealing || is_outdated || factors.is_some()).then(|| PinRequirement {
             pin: Box::new(pin),
             factors,
             is_mixed,
+            is_revealing,
             is_outdated,
         }))
     }

@@ -13,7 +13,7 @@ use pinfold_base::runtime;
 use pinfold_base::text::counted;
 use pinfold_peer::placement::copies::MemberStore;
 use pinfold_state::tree::{
-    unsettled, LeaderNote, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, DISCARDED, REMOVED,
+    unsettled, LeaderNote, Lookup as _, Node, Op, OpBatch, StoredCid, DISCARDED, REMOVED,
 };
 use pinfold_state::Pin;
 use std::collections::{BTreeSet, HashMap};
@@ -193,13 +193,8 @@ impl Files {
 
     /// Gives a file its own pin on the holders of its folder's pin. The leader then prunes the folder's pin.
     fn plan_own_pin(&self, plan: &mut EvictionPlan, file: &Node, folder: &Pin) -> Result<()> {
-        let Some(mut own) =
-            self.tree.path_to(file.id)?.map(|file| self.own_pin(&file)).transpose()?.flatten()
-        else {
-            return Ok(());
-        };
-        ReplicationFactors(own.replication_min, own.replication_max) = folder.factors();
-        own.allocations.clone_from(&folder.allocations);
+        let own = self.tree.path_to(file.id)?.map(|file| self.own_pin_beside(&file, folder));
+        let Some(own) = own.transpose()?.flatten() else { return Ok(()) };
         plan.copies.insert(own.cid);
         plan.ops.push(Op::PinOwn {
             id: file.id,

@@ -93,7 +93,7 @@ impl Files {
     pub fn search_removed(&self, search: NameSearch) -> BoxStream<'static, Result<RemovedItem>> {
         let files = self.clone();
         let found = move |(origin, top): (RemovalOrigin, Node)| {
-            if sidecars::is_unlisted(&origin, &top, &search) {
+            if sidecars::is_unlisted(&top, &search) {
                 return Ok(stream::empty().boxed());
             }
             let item = files.item(origin, &top)?;
@@ -174,7 +174,9 @@ impl Files {
             if self.principal.manages(access.as_ref()) {
                 (count, last) = (count + 1, audited(&origin.path, access.as_ref()));
                 self.withdraw_replaced(&node, id.is_some()).await?;
-                self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
+                let sidecar = if id.is_some() { self.sidecar_of(&node)? } else { None };
+                let discards = sidecar.iter().chain([&node]).map(|node| Op::Discard(node.expected()));
+                self.push(&mut batch, discards.collect()).await?;
             } else if id.is_some() {
                 self.principal.check_admin("delete something for good that was not in your own folder")?;
             }

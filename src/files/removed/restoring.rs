@@ -35,7 +35,7 @@ impl Files {
     pub async fn restore(&self, id: EntryId) -> Result<PlacedEntry> {
         let path = self.one_removed(id, AccessLevel::Write)?;
         let folder = Box::pin(self.folder_for(&path)).await?;
-        let (sidecar, node) = (self.sidecar_of(&path)?, path.node);
+        let (sidecar, node) = (self.sidecar_of(&path.node)?, path.node);
         let target = WriteTarget { folder, name: None, taken: OnConflict::KeepBoth, merge: false };
         let mut first = vec![Op::Review];
         if let Claim::Unpinned(added) = &node.terms.claim {
@@ -157,9 +157,20 @@ impl Files {
             self.commit(settings).await?;
             let mut nodes = self.visible(self.tree.list(from.id));
             while let Some((_, node)) = nodes.try_next().await? {
-                match self.equivalent_folder(&node, into.id)? {
-                    Some(there) => pairs.push((node, there)),
-                    None => drop(self.place(&[], &IncomingEntry::moved(node), &target(&into)).await?),
+                if self.follows_its_file(&node)? {
+                    continue;
+                }
+                let sidecar = self.sidecar_beside(&node)?;
+                let name = match self.equivalent_folder(&node, into.id)? {
+                    Some(there) => {
+                        let name = there.name.clone();
+                        pairs.push((node, there));
+                        name
+                    }
+                    None => self.place(&[], &IncomingEntry::moved(node), &target(&into)).await?.entry.name,
+                };
+                if let Some(sidecar) = sidecar {
+                    Box::pin(self.restore_sidecar(sidecar, into.id, &name)).await?;
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use super::ages::{AgeMarks, RemovalAges};
 use super::items::is_placeholder;
+use crate::links::to_files::ending;
 use crate::Files;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
@@ -215,7 +216,7 @@ impl Files {
             if link.expires.is_none_or(|end| end <= now.wall.unix_nanos())
                 && !Timers(&self.service.local).is_running(TimerTarget::Link(link.id), date)?
             {
-                self.push(&mut batch, vec![Op::Discard(link.expected())]).await?;
+                self.push(&mut batch, ending(&link)).await?;
             }
         }
         if default.is_certain {

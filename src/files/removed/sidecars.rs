@@ -7,51 +7,74 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::search::NameSearch;
 use pinfold_base::types::AccessLevel;
-use pinfold_state::tree::{EntryId, Lookup as _, Node, NodePath, RemovalOrigin, REMOVED};
+use pinfold_state::tree::{EntryId, Lookup as _, Node, REMOVED};
 use std::time::Duration;
 
 const PREFIX: &str = "._";
-/// How long before its file a sidecar may have been deleted.
-const DELETED_EARLIER: Duration = Duration::from_secs(2);
-/// How many removals are searched from then on, and from the file's own.
-const SEARCHED: usize = 100;
+/// The longest time between the removals of a file and of its sidecar.
+const DELETED_WITHIN: Duration = Duration::from_secs(2);
+/// Most removals that are searched from that long before a file's, and again from its own.
+const SEARCHED: usize = 2_000;
 
 pub(crate) fn is_sidecar(node: &Node) -> bool {
     !node.is_folder() && node.name.starts_with(PREFIX)
 }
 
-/// Whether a search of Removed leaves an item out: it is a sidecar, and the search is not about its prefix. What an
-/// append-only token has removed is always listed.
-pub(super) fn is_unlisted(origin: &RemovalOrigin, node: &Node, search: &NameSearch) -> bool {
-    let folder = origin.path.strip_suffix(&node.name).unwrap_or_default();
-    is_sidecar(node)
-        && !node.terms.retention.is_protected
-        && search.matches(&format!("{folder}{}", &node.name[PREFIX.len()..]))
+/// Whether a search of Removed leaves out a sidecar. Any file can be renamed to look like one, so an item that was ever
+/// moved before its removal is listed, and so is what an append-only token has removed.
+pub(super) fn is_unlisted(item: &Node, search: &NameSearch) -> bool {
+    is_sidecar(item) && item.version <= 1 && !item.terms.retention.is_protected && !search.mentions(PREFIX)
 }
 
 impl Files {
+    /// The sidecar that is in the same folder as an entry.
+    pub(super) fn sidecar_beside(&self, entry: &Node) -> Result<Option<Node>> {
+        let Ok(name) = Name::new(&format!("{PREFIX}{}", entry.name)) else { return Ok(None) };
+        Ok(self.tree.child(entry.folder, &name.key)?.filter(is_sidecar))
+    }
+
+    /// Whether a node is a sidecar that goes with its file, or has gone with it.
+    pub(super) fn follows_its_file(&self, node: &Node) -> Result<bool> {
+        let Some(name) = node.name.strip_prefix(PREFIX).filter(|_| is_sidecar(node)) else {
+            return Ok(false);
+        };
+        let file = Name::new(name).map_or(Ok(None), |name| self.tree.child(node.folder, &name.key))?;
+        Ok(file.is_some() || self.tree.child(node.folder, &node.key)?.is_none())
+    }
+
     /// The sidecar that was removed with an entry.
-    pub(super) fn sidecar_of(&self, removed: &NodePath) -> Result<Option<Node>> {
-        let Ok(name) = Name::new(&format!("{PREFIX}{}", removed.node.name)) else { return Ok(None) };
-        let Some(from) = removed.node.origin.as_ref().filter(|_| removed.node.folder == REMOVED) else {
-            return Ok(self.tree.child(removed.node.folder, &name.key)?.filter(is_sidecar));
-        };
-        let is_its = |item: &Node| {
-            let is_beside = |origin: &RemovalOrigin| origin.folder == from.folder && !origin.replaced;
-            is_sidecar(item) && item.name == name.text && item.origin.as_deref().is_some_and(is_beside)
-        };
-        for since in [from.at, from.at.saturating_sub(DELETED_EARLIER.as_nanos() as i64)] {
-            let found = self.tree.children(REMOVED, &since.to_be_bytes(), SEARCHED)?.into_iter().find(is_its);
-            if let Some(item) = found.filter(|_| !from.replaced) {
-                return Ok(self.allowed(item, AccessLevel::Write)?.map(|(_, item)| item));
+    pub(super) fn sidecar_of(&self, removed: &Node) -> Result<Option<Node>> {
+        if removed.folder != REMOVED {
+            return self.sidecar_beside(removed);
+        }
+        let Some(from) = removed.origin.as_deref().filter(|from| !from.replaced) else { return Ok(None) };
+        let folder = from.path.strip_suffix(&removed.name).unwrap_or_default();
+        let (path, within) = (format!("{folder}{PREFIX}{}", removed.name), DELETED_WITHIN.as_nanos() as i64);
+        let mut nearest: Option<(i64, Node)> = None;
+        for (since, until) in
+            [(from.at.saturating_sub(within), from.at), (from.at, from.at.saturating_add(within))]
+        {
+            let mut after = since.to_be_bytes().to_vec();
+            for _ in 0..SEARCHED {
+                let Some(item) = self.tree.children(REMOVED, &after, 1)?.pop() else { break };
+                let Some(origin) = item.origin.as_deref().filter(|origin| origin.at <= until) else { break };
+                let apart = (origin.at - from.at).abs();
+                let is_its = is_sidecar(&item)
+                    && !origin.replaced
+                    && (origin.folder, &origin.path, &origin.access) == (from.folder, &path, &from.access);
+                after.clone_from(&item.key);
+                if is_its && nearest.as_ref().is_none_or(|(least, _)| apart < *least) {
+                    nearest = Some((apart, item));
+                }
             }
         }
-        Ok(None)
+        let Some((_, item)) = nearest else { return Ok(None) };
+        Ok(self.allowed(item, AccessLevel::Write)?.map(|(_, item)| item))
     }
 
     /// Restores a sidecar beside an entry that is called `name`, unless that has one.
     pub(super) async fn restore_sidecar(&self, sidecar: Node, folder: EntryId, name: &str) -> Result<()> {
-        let name = Name::new(&format!("{PREFIX}{name}"))?;
+        let Ok(name) = Name::new(&format!("{PREFIX}{name}")) else { return Ok(()) };
         if self.tree.child(folder, &name.key)?.is_some() {
             return Ok(());
         }

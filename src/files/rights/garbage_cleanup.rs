@@ -2,6 +2,7 @@
 
 use crate::{FileService, Files};
 use async_trait::async_trait;
+use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
@@ -35,16 +36,30 @@ impl Files {
         let (FileService { local, placement, .. }, mut last) = (&*self.service, None);
         loop {
             let page = hidden_garbage::page(&self.tree, last.as_ref(), Command::MAX_BATCH)?;
-            let answers = placement.ask_for_blocks(&page).await.into_iter().collect::<Result<Vec<_>>>()?;
-            // A board that is off may still have the blocks.
-            if page.is_empty() || answers.len() < local.holder_ids().len() {
+            if page.is_empty() {
                 return Ok(());
             }
             last = page.last().copied();
+            self.forget_pinned(&page).await?;
+            let answers = placement.ask_for_blocks(&page).await.into_iter().collect::<Result<Vec<_>>>()?;
+            // A board that is off may still have the blocks.
+            if answers.len() < local.holder_ids().len() {
+                return Ok(());
+            }
             let is_gone = |n: &usize| answers.iter().all(|has| has.get(*n) == Some(&false));
             let gone = (0..page.len()).filter(is_gone);
             self.commit(gone.map(|n| Op::ForgetGarbage(StoredCid(page[n]))).collect()).await?;
         }
+    }
+
+    /// Only the holders of a plain pin can tell what is in it. A block that has survived the collection may be.
+    async fn forget_pinned(&self, hidden: &[Cid]) -> Result<()> {
+        let is_here = self.service.placement.are_stored(hidden.to_vec()).await?;
+        let kept =
+            Vec::from_iter(hidden.iter().zip(is_here).filter(|(_, is_here)| *is_here).map(|(cid, _)| *cid));
+        let unexplained = self.not_in_plain_pins(kept.iter().map(|cid| *cid.hash()).collect()).await?;
+        let pinned = kept.into_iter().filter(|cid| !unexplained.contains(cid.hash()));
+        self.commit(pinned.map(|cid| Op::ForgetGarbage(StoredCid(cid))).collect()).await
     }
 
     /// Content that a common file has too is never collected, and each read of it by its CID would search the tree.

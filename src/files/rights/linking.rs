@@ -15,7 +15,7 @@ use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::{DataType, PbNode, UnixFs};
 use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
-use pinfold_state::tree::{Lookup as _, Viewer, ROOT};
+use pinfold_state::tree::{Lookup as _, Viewer, LINKED, ROOT};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,15 +85,6 @@ fn is_file(cid: &Cid, block: &Bytes) -> bool {
 }
 
 impl Files {
-    /// Whether a CID is that of a recursive pin that the viewer sees.
-    fn sees_whole_pin(&self, cid: &Cid) -> Result<bool> {
-        Ok(self
-            .service
-            .local
-            .find(cid)?
-            .is_some_and(|pin| pin.mode == PinMode::Recursive && self.shows(&pin)))
-    }
-
     /// Whether a CID is that of a private file or folder, and the caller has not uploaded it lately. Blocks.
     pub(super) fn is_suspect(&self, cid: &Cid) -> Result<bool> {
         let is_unpublished =
@@ -113,7 +104,7 @@ impl Files {
 
     /// Refuses an identity CID that links to what the viewer may not see. Blocks.
     pub(super) fn check_inline_links(&self, cid: &Cid) -> Result<()> {
-        if inline_content(cid).is_none() || self.sees_whole_pin(cid)? {
+        if inline_content(cid).is_none() || self.sees_all_below(cid)? {
             return Ok(());
         }
         let (suspects, _) = self.sort_links(stored_links(vec![*cid]))?;
@@ -181,8 +172,11 @@ impl Files {
             return Ok(false);
         };
         let mut sees_folder = false;
-        // A changed folder has many entries to go through, so the first one decides.
+        // A changed folder has many entries to go through, so the first one decides. A link opens it only to its visitors.
         self.tree.any_user(root, |path| {
+            if path.area() == LINKED {
+                return Ok(false);
+            }
             sees_folder = path.nodes().any(|node| node.cid() == Some(*root))
                 && self.principal.sees(self.tree.access(&path)?.as_ref());
             Ok(true)
@@ -203,11 +197,7 @@ impl Files {
     /// folders have had, or that were computed for them. A sample keeps this cheap for all other folders.
     #[boxed]
     pub(super) async fn check_unpinned_folder(&self, root: Cid) -> Result<()> {
-        if self.principal.viewer == Viewer::Board
-            || !may_link(&root)
-            || self.sees_whole_pin(&root)?
-            || !self.guards_links().await?
-        {
+        if !self.guards_below(&root).await? {
             return Ok(());
         }
         let roots = stored_links(vec![root]);
@@ -257,11 +247,7 @@ impl Files {
     }
 
     #[boxed]
-    pub(super) async fn is_inside_plain_pin(&self, cid: &Cid) -> Result<bool> {
-        Ok(self.not_in_plain_pins(Suspects::from([*cid.hash()])).await?.is_empty())
-    }
-
-    async fn not_in_plain_pins(&self, mut suspects: Suspects) -> Result<Suspects> {
+    pub(super) async fn not_in_plain_pins(&self, mut suspects: Suspects) -> Result<Suspects> {
         match runtime::timeout(SEARCH_TIMEOUT, "the pins", self.drop_pinned(&mut suspects)).await {
             Err(error) if error.kind() != Kind::Timeout => Err(error),
             _ => Ok(suspects),

@@ -5,23 +5,21 @@ use crate::Files;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use parking_lot::MutexGuard;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
 use pinfold_state::tree::{
-    content_fingerprint, deleted_files, hidden_garbage, EntryId, Lookup as _, Node, RestoreLookup as _,
-    Viewer, LINKED, REMOVED, ROOT, STAGED,
+    hidden_garbage, EntryId, Lookup as _, Node, RestoreLookup as _, Viewer, LINKED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{Command, Event};
-use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
-/// An index of the files inside uploaded folders that are restricted or removed. They have no pins of their
-/// own, so the state cannot find them by their CIDs. The index is built when someone who may not see
+/// An index of the restricted or removed files that are inside uploaded folders, or were unpinned. They have no
+/// pins of their own, so the state cannot find them by their CIDs. The index is built when someone who may not see
 /// everything asks for a CID that is not pinned.
 #[derive(Default)]
 pub(crate) struct BundledFiles {
@@ -85,44 +83,13 @@ impl Files {
         Ok(self.service.placement.only_stored(blocks))
     }
 
-    /// As [`Files::check_linked`], for the pins of a backup. Where the entries tell all that a pin has, no block is read.
+    /// Whether the viewer may have all of a pin, and not only [`Files::files_of_pin`]. Fails if they may have neither.
     #[boxed]
-    pub async fn check_whole_pin(&self, pin: Cid) -> Result<()> {
-        if !self.guards_below(&pin).await? {
-            return Ok(());
+    pub async fn may_read_whole(&self, pin: Cid) -> Result<bool> {
+        match self.check_linked(pin, true).await {
+            Err(error) if error.kind() == Kind::Forbidden && self.tree.has_files(&pin)? => Ok(false),
+            checked => checked.map(|()| true),
         }
-        if !self.tree.has_files(&pin)? || deleted_files::are_in(&self.tree, &pin)? {
-            return self.check_linked(pin, true).await;
-        }
-        let files = self.clone();
-        if runtime::unblock(move || files.keeps_hidden_files(&pin, files.viewer())).await? {
-            return Err(Error::forbidden(format!(
-                "{pin} still has a file that belongs to a private folder now: try again later, or on a board"
-            )));
-        }
-        Ok(())
-    }
-
-    /// Whether a pin has content that only files have which are hidden from a viewer. Blocks.
-    pub(crate) fn keeps_hidden_files(&self, pin: &Cid, viewer: &Viewer) -> Result<bool> {
-        let mut hidden = HashSet::new();
-        for wants_visible in [false, true] {
-            self.tree.any_user(pin, |path| {
-                let is_file = !path.node.is_folder() && path.node.size > 0;
-                let counts = is_file && [ROOT, REMOVED].contains(&path.area()) && path.remnant().is_none();
-                let Some(cid) = path.node.cid().filter(|_| counts) else { return Ok(false) };
-                match (wants_visible, viewer.sees(self.tree.access(&path)?.as_ref())) {
-                    (false, false) => _ = hidden.insert(content_fingerprint(&cid)),
-                    (true, true) => _ = hidden.remove(&content_fingerprint(&cid)),
-                    _ => {}
-                }
-                Ok(false)
-            })?;
-            if hidden.is_empty() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     /// The CIDs of the visible files that a pin keeps.
@@ -138,7 +105,9 @@ impl Files {
                 let Some(file) = files.tree.path_to(id)?.filter(|file| !file.node.is_folder()) else {
                     continue;
                 };
-                let is_visible = files.principal.sees(files.tree.access(&file)?.as_ref());
+                // A link can have files that have become private since.
+                let is_visible = files.principal.sees(files.tree.access(&file)?.as_ref())
+                    && (file.area() != LINKED || files.principal.viewer == Viewer::Board);
                 cids.extend(file.node.cid().filter(|_| is_visible).map(Ok));
             }
             Ok(Some(stream::iter(cids)))
@@ -157,7 +126,10 @@ impl Files {
         let files = self.clone();
         let checked = runtime::unblock(move || files.check_bundled(&cid)).await;
         // A plain pin can keep a deleted file's content for ever.
-        if checked.is_err() && self.is_hidden_garbage(&cid)? && self.is_inside_plain_pin(&cid).await? {
+        if checked.is_err()
+            && self.is_hidden_garbage(&cid)?
+            && self.not_in_plain_pins([*cid.hash()].into()).await?.is_empty()
+        {
             return Ok(());
         }
         checked
@@ -231,10 +203,9 @@ impl Files {
             is_removed = true;
         }
         for id in self.bundled_with(cid)? {
-            is_removed |= self
-                .tree
-                .path_to(id)?
-                .is_some_and(|path| path.area() == REMOVED && has_content(&path.node, cid));
+            is_removed |= self.tree.path_to(id)?.is_some_and(|path| {
+                path.area() == REMOVED && path.node.is_bundled() && has_content(&path.node, cid)
+            });
         }
         Ok(is_removed)
     }
@@ -287,7 +258,7 @@ impl Files {
             for found in self.tree.walk(*folder) {
                 let (_, node) = found?;
                 // Empty files and folders are never private.
-                let cid = node.cid().filter(|_| node.is_bundled() && node.size > 0);
+                let cid = node.cid().filter(|_| node.own_pin().is_none() && node.size > 0);
                 entries.extend(cid.map(|cid| (index.hasher.hash_one(cid.hash().digest()), node.id)));
             }
         }

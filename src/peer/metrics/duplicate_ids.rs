@@ -2,7 +2,7 @@
 //!
 //! This is always a mistake: what counts as two copies may be one, other nodes reach either of the two at
 //! random, and the two cannot connect to each other. pinfold cannot fix it, so it reports it: in the log when
-//! it begins and ends, and in `ipfs.error` of `id` while it lasts. Meanwhile neither unpins what the other holds.
+//! it begins and ends, and in `ipfs.error` of `id` while it lasts. Peers with one daemon do not unpin what the other holds.
 
 use super::MetricsService;
 use crate::monitor::PING;
@@ -22,6 +22,16 @@ fn sentence(name: &str, peer: &str, ipfs: &str) -> String {
     )
 }
 
+/// Tells one daemon from two copies of a repository by their addresses. Every machine has the same loopback addresses,
+/// so those count only if there are no others.
+fn may_be_one_daemon(one: &[String], other: &[String]) -> bool {
+    let is_loopback =
+        |address: &&String| address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/");
+    let are_local = [one, other].iter().any(|all| all.iter().all(|address| is_loopback(&address)));
+    let mut common = one.iter().filter(|address| other.contains(address));
+    one.is_empty() || other.is_empty() || common.any(|address| are_local || !is_loopback(&address))
+}
+
 impl MetricsService {
     /// A message for each other live member whose IPFS node has the id `ipfs`.
     pub fn duplicate_ids(&self, ipfs: &str) -> Vec<String> {
@@ -38,6 +48,13 @@ impl MetricsService {
             .filter(|m| monitor.last_ping(&m.peer_id).is_some_and(|ping| ping.ipfs_id == ipfs))
             .map(|m| sentence(&m.name, &m.peer_id.to_string(), ipfs))
             .collect()
+    }
+
+    /// `None` unless the last pings of both peers name their nodes.
+    pub(crate) fn shares_daemon_with(&self, peer: &PeerId) -> Option<bool> {
+        let node = |peer| self.readings.lock().last_ping(peer).filter(|ping| !ping.ipfs_id.is_empty());
+        let (own, other) = (node(&self.local.me)?, node(peer)?);
+        Some(own.ipfs_id == other.ipfs_id && may_be_one_daemon(&own.ipfs_addresses, &other.ipfs_addresses))
     }
 
     /// The id of our IPFS node, from our last ping.
@@ -61,10 +78,9 @@ impl DuplicateCheck {
 
     /// A member that is off, or whose node does not answer, stays as it was last seen.
     async fn note_shared_nodes(&mut self) -> Result<()> {
-        let (local, own) = (&self.service.local, self.service.own_node());
-        for peer in local.holder_ids().into_iter().filter(|peer| *peer != local.me && !own.is_empty()) {
-            let node = self.service.readings.lock().last_ping(&peer).map(|ping| ping.ipfs_id);
-            let is_shared = node.filter(|node| !node.is_empty()).map(|node| node == own);
+        let local = &self.service.local;
+        for peer in local.holder_ids().into_iter().filter(|peer| *peer != local.me) {
+            let is_shared = self.service.shares_daemon_with(&peer);
             if let Some(is_shared) = is_shared.filter(|now| self.noted.get(&peer) != Some(now)) {
                 local.tracker().note_shared_node(peer, is_shared).await?;
                 self.noted.insert(peer, is_shared);
@@ -97,5 +113,32 @@ impl Worker for DuplicateCheck {
         }
         self.known = now;
         self.note_shared_nodes().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_of_a_repository_have_addresses_of_their_own() {
+        let [local, other_port, first, second] =
+            ["127.0.0.1/tcp/4001", "127.0.0.1/tcp/4002", "192.0.2.1/tcp/4001", "192.0.2.2/tcp/4001"];
+        let cases: [(&[&str], &[&str], bool); 5] = [
+            (&[local, first], &[local, first], true),
+            (&[local, first], &[local, second], false),
+            (&[local], &[local, first], true),
+            (&[local], &[other_port], false),
+            (&[], &[local, first], true),
+        ];
+        for (one, other, expected) in cases {
+            let [one, other] =
+                [one, other].map(|all| Vec::from_iter(all.iter().map(|rest| format!("/ip4/{rest}"))));
+            assert_eq!(
+                [may_be_one_daemon(&one, &other), may_be_one_daemon(&other, &one)],
+                [expected; 2],
+                "{one:?}"
+            );
+        }
     }
 }

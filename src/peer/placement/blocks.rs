@@ -118,7 +118,8 @@ impl PlacementService {
         self.are_stored(blocks.iter().map(|key| cid_of(key)).collect::<Result<_>>()?).await
     }
 
-    async fn are_stored(&self, cids: Vec<Cid>) -> Result<Vec<bool>> {
+    /// Whether this board has each of these blocks.
+    pub async fn are_stored(&self, cids: Vec<Cid>) -> Result<Vec<bool>> {
         if let Some(node) = self.local.ipfs.embedded() {
             return runtime::unblock(move || cids.iter().map(|cid| node.blocks().has_intact(cid)).collect())
                 .await;

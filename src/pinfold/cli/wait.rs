@@ -186,6 +186,8 @@ fn reached(
     for (peer, on) in &info.peer_map {
         match on.status {
             status if status == target => there += 1,
+            // That peer is no holder.
+            TrackerStatus::UnpinError if target == TrackerStatus::Pinned => continue,
             TrackerStatus::ClusterError if patient => {
                 away += 1;
                 continue;

@@ -70,8 +70,10 @@ fn only_there(kubo: &Kubo, api: &OwnApi, check: Option<CopyCheck>) -> Result<Vec
     };
     let unknown =
         |pins: Vec<(StoredCid, bool)>, is_by_hand: &dyn Fn(usize) -> bool| -> Result<Vec<StoredCid>> {
-            let findings = api
-                .post("/kubo/pins", &json!(PinSurvey { source: String::new(), check, pins: pins.clone() }))?;
+            let findings = api.post(
+                "/kubo/pins",
+                &json!(PinSurvey { source: String::new(), check, pins: pins.clone(), hide: false }),
+            )?;
             Ok((0..pins.len())
                 .filter(|n| is_by_hand(*n) || findings[n]["has_ended"] != true)
                 .filter(|n| !is_kept(&findings[n]) || is_by_hand(*n) && findings[n]["is_removed"] == true)

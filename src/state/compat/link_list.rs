@@ -104,7 +104,7 @@ const CHANGE: CommandTag = (FORMAT_5, 1);
 
 /// The links by their ids.
 impl ReferenceModel<LinkChange> for BTreeMap<u64, ShareLink> {
-    fn take(&mut self, command: &LinkChange) -> std::result::Result<(), Kind> {
+    fn take(&mut self, command: &LinkChange, _version: u16) -> std::result::Result<(), Kind> {
         match command {
             LinkChange::Give(new) => {
                 self.retain(|_, known| known.until > new.made);

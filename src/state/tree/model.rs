@@ -3,6 +3,7 @@
 
 use super::{is_area, EntryId, ExpectedEntry, Op, TreeAudit, TreeChange, DISCARDED, REMOVED, ROOT};
 use crate::store::{StateStore, Table};
+use crate::version::HIDDEN_CLAIMS;
 use crate::ReferenceModel;
 use pinfold_base::error::{Kind, Result};
 use std::collections::BTreeMap;
@@ -49,7 +50,7 @@ impl TreeModel {
         Ok(())
     }
 
-    fn step(&mut self, op: &Op) -> Result<(), Kind> {
+    fn step(&mut self, op: &Op, version: u16) -> Result<(), Kind> {
         match op {
             Op::Put { entry, .. } if self.0.contains_key(&entry.id) => Err(Kind::Conflict),
             Op::Put { folder, entry, .. } => {
@@ -60,10 +61,14 @@ impl TreeModel {
                 _ if self.is_in(*folder, what.id) => Err(Kind::Invalid),
                 item => self.place(what.id, ModelEntry { folder: *folder, name: name.clone(), ..item }),
             },
-            Op::Remove { what, .. } => match self.seen(*what)? {
-                item if item.folder != REMOVED && !self.is_in(what.id, ROOT) => Err(Kind::Conflict),
-                item => self.place(what.id, ModelEntry { folder: REMOVED, ..item }),
-            },
+            Op::Remove { what, .. } => {
+                let item = self.seen(*what)?;
+                let leaves_removed_folder = version >= HIDDEN_CLAIMS && self.is_in(what.id, REMOVED);
+                if item.folder != REMOVED && !self.is_in(what.id, ROOT) && !leaves_removed_folder {
+                    return Err(Kind::Conflict);
+                }
+                self.place(what.id, ModelEntry { folder: REMOVED, ..item })
+            }
             Op::Discard(what) => self.place(what.id, ModelEntry { folder: DISCARDED, ..self.seen(*what)? }),
             Op::Purge => {
                 let before = self.clone();
@@ -76,9 +81,9 @@ impl TreeModel {
 }
 
 impl ReferenceModel<TreeChange> for TreeModel {
-    fn take(&mut self, change: &TreeChange) -> Result<(), Kind> {
+    fn take(&mut self, change: &TreeChange, version: u16) -> Result<(), Kind> {
         let mut next = self.clone();
-        change.ops.iter().try_for_each(|op| next.step(op))?;
+        change.ops.iter().try_for_each(|op| next.step(op, version))?;
         *self = next;
         Ok(())
     }

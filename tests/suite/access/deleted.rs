@@ -82,3 +82,34 @@ fn it_stays_hidden_until_every_board_has_collected_it() {
     collect(third);
     becomes(false, || is_refused(first, &admin, &diary));
 }
+
+#[test]
+fn what_is_unpinned_in_a_restricted_folder_stays_hidden() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let diary = hide_file(peer).0.to_string();
+    let folder =
+        peer.does(&["add", "-Q", "--into", "own", &cluster.local("papers", &[("will", "to my cat")])]);
+    let (will, admin) = (peer.does(&["ls", "--cid", "own/papers/will"]), peer.add_user("boss", &[]));
+    peer.runs(&format!("pin rm {diary}; pin rm {folder}"));
+    peer.wait_rounds("tree-update", 1);
+    assert_eq!(
+        [diary, folder, will].map(|cid| admin.status(peer.rest(), &format!("GET /ipfs/{cid}"))),
+        [403; 3]
+    );
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn after_a_collection_every_board_serves_what_a_plain_pin_has_too() {
+    let cluster = Cluster::with(2, |_, config| open_to_users(config));
+    let [holder, other] = &cluster.peers[..] else { panic!("two peers") };
+    hide_file(holder);
+    let site = holder.does(&["add", "-Q", "--no-pin", &cluster.local("site", &[("file", "a script")])]);
+    holder.runs(&format!("pin add --wait -r 1 --allocations {} {site}", holder.id()));
+    let (cid, admin) = (holder.put("own/copy", "a script"), holder.add_user("boss", &[]));
+    holder.runs("rm own/copy; removed --empty");
+    collect(other);
+    collect(holder);
+    becomes("a script", || admin.ask(other, &format!("GET /ipfs/{cid}"), "").1);
+}

@@ -215,6 +215,8 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
     hide_file(peer);
     let (folder, admin) =
         (peer.does(&["add", "-Q", &cluster.local("papers", &files)]), peer.add_user("boss", &[]));
+    // A link keeps the folder's pin whole.
+    peer.does(&["share", &folder]);
     peer.runs("mv papers/letter papers/index.html papers/sub own");
     peer.put("own/sub/new", "changes the folder");
     let statuses = |name: &str| {
@@ -231,7 +233,6 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
             admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=tar")),
             admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=zip")),
             admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=car")),
-            admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=car&salvage=true")),
             admin.status(peer.gateway(), &format!("GET /ipfs/{folder}?format=tar")),
             admin.status(peer.gateway(), &format!("GET /ipfs/{folder}?format=car")),
             admin.status(peer.rest(), &format!("POST /pins/{folder}")),
@@ -244,9 +245,19 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
             answer.text().contains(REFUSAL)
         })
     };
-    assert_eq!((all_at_once(), kubo_calls()), ([403; 7], [true; 4]));
+    assert_eq!((all_at_once(), kubo_calls()), ([403; 6], [true; 4]));
+    let backup = || admin.ask(peer, &format!("GET /ipfs/{folder}?format=car&salvage=true"), "");
+    let (status, saved) = backup();
+    assert!(status == 200 && saved.contains("three") && !saved.contains("dear bank"), "{saved}");
+
+    peer.does(&["share", "rm", peer.json("GET", "/links")[0]["id"].as_str().unwrap()]);
     becomes(false, || peer.pinned_cids().contains(&folder));
-    assert_eq!((all_at_once(), kubo_calls()), ([403; 7], [true; 4]));
+    assert!(
+        !peer.pinned_cids().contains(&peer.does(&["ls", "--cid", "papers/a"])),
+        "only private files get pins"
+    );
+    assert_eq!(backup().0, 403);
+    assert_eq!((all_at_once(), kubo_calls()), ([403; 6], [true; 4]));
     assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}/sub?format=tar")), 403);
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
 }

@@ -433,13 +433,32 @@ fn two_peers_on_one_kubo_do_not_unpin_each_others_copies() {
     becomes(true, || first.folder.join("raft/shared-node").exists());
     first.runs("drain p0");
     let status = |peer: &Peer| peer.json("GET", &format!("/pins/{cid}?local=true")).to_string();
-    becomes(true, || status(first).contains("has the same IPFS node"));
+    becomes(true, || status(first).contains("uses the same IPFS daemon"));
 
     second.stop();
     first.restart_past_first_comparison();
     first.ctl(&["recover", "--local", &cid]);
-    becomes(true, || status(first).contains("has the same IPFS node"));
+    becomes(true, || status(first).contains("uses the same IPFS daemon"));
     assert!(kubo.has_pinned(&cid, "recursive"));
     first.runs(&format!("pin rm --no-status {cid}"));
     becomes(false, || kubo.has_pinned(&cid, "recursive"));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_peer_that_joins_again_does_not_unpin_the_copy_in_a_shared_kubo() {
+    let Some(kubo) = KuboDaemon::start(None) else { return };
+    let mut cluster = Cluster::with(2, |_, config| {
+        config["ipfs_connector"] = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
+    });
+    let [first, second] = &mut cluster.peers[..] else { panic!("two peers") };
+    let cid = kubo.add(b"the only copy", &["--pin=false"]);
+    first.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", second.id()));
+    first.wait_status(&cid, "pinned", 1);
+    becomes(true, || second.folder.join("raft/shared-node").exists());
+    first.runs("peers rm p1");
+    second.wait_end();
+    second.start(&["daemon", "--bootstrap", &first.address()]);
+    second.wait_rounds("leftovers", 3);
+    assert!(kubo.has_pinned(&cid, "recursive"));
 }

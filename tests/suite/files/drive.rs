@@ -136,6 +136,28 @@ fn a_file_that_finder_has_deleted_comes_back_with_its_attributes() {
 }
 
 #[test]
+fn attributes_stay_with_their_own_file() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let delete = |path: &str| assert_eq!(peer.dav(&format!("DELETE {path}"), &[], "").status, 204);
+    peer.runs("mkdir team team/work elsewhere merged");
+    for path in ["team/work/n", "merged/x", "merged/._x", "gone", "._gone", "report"] {
+        peer.put(path, format!("old {path}"));
+    }
+    delete("team/work/n");
+    peer.runs("mv team/work elsewhere; mv report ._report");
+    peer.put("elsewhere/work/._n", "another file's");
+    ["elsewhere/work/._n", "merged", "gone", "._gone", "._report"].into_iter().for_each(delete);
+    peer.runs("mkdir merged; removed --forget gone; removed --restore team/work/n");
+    peer.put("merged/x", "new");
+    peer.runs("removed --restore merged");
+
+    assert_eq!(peer.read("merged/._x%20(2)"), "old merged/._x");
+    let listed = |search| peer.json("GET", &format!("/removed?search={search}"))["count"].take();
+    assert_eq!(["._n", "._gone", "report"].map(listed), [1, 0, 1]);
+}
+
+#[test]
 fn writers_who_meet_lose_nothing() {
     let cluster = Cluster::of(2);
     let (slow, fast) = (&cluster.peers[0], &cluster.peers[1]);

@@ -4,6 +4,7 @@ use crate::support::cluster::{pinfold, Cluster, Peer};
 use crate::support::damage::overwrite;
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
+use crate::support::logins::open_to_users;
 use crate::support::public::{boards, Stranger};
 use serde_json::{json, Value};
 
@@ -126,6 +127,7 @@ fn a_copy_that_has_rotted_since_the_last_run_is_sent_again() {
 fn a_board_that_leaves_its_kubo_keeps_its_files_as_files() {
     let Some(kubo) = offline_kubo() else { return };
     let mut cluster = Cluster::with(1, |_, config| {
+        open_to_users(config);
         config["api"]["ipfsproxy"]["node_multiaddress"] = json!(kubo.api.to_string());
         config["ipfs_connector"] = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } })
     });
@@ -159,7 +161,11 @@ fn a_board_that_leaves_its_kubo_keeps_its_files_as_files() {
     std::fs::remove_file(board.folder.join("raft/pins-in-kubo")).expect("removed");
     let later = kubo.add(b"also pinned by hand", &[]);
     kubo.ok(&["pin", "add", "--name=mine", &later]);
+    assert!(import(board, &kubo, &["--former-node=yes", "--dry-run"]).1.contains("Would leave 1 pin"));
+    board.runs("ipfs gc");
     let (code, text) = import(board, &kubo, &["--former-node=yes"]);
+    let admin = board.add_user("boss", &[]);
+    assert_eq!(admin.status(board.rest(), &format!("GET /ipfs/{diary}")), 403);
     assert!(code == 1 && text.contains(&format!("not moved: pin {diary}: it may be a private")), "{text}");
     assert_eq!([&diary, &own, &later].map(|cid| board.pinned_cids().contains(cid)), [false, true, true]);
 }

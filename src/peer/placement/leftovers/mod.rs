@@ -30,6 +30,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::worker::{Round, Worker};
+use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::{IpfsPin, WantedRoot, WantedWhere};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::tree::{hidden_garbage, Lookup as _, Op, StoredCid, TreeChange};
@@ -208,9 +209,7 @@ impl PlacementService {
             for pin in page {
                 if self.is_tracked(&pin.cid)? {
                     self.leftovers.settled.lock().insert(fingerprint(&pin.cid));
-                } else if self.is_allocated_here(&pin.cid)?
-                    || self.local.tracker().sharing_holder(self.local.find(&pin.cid)?).await?.is_some()
-                {
+                } else if self.is_allocated_here(&pin.cid)? || self.may_share_copy(&pin.cid)? {
                     report.is_waiting = true;
                 } else if self.local.find(&pin.cid)?.is_some() {
                     surplus.push(pin.cid);
@@ -222,7 +221,8 @@ impl PlacementService {
             report.is_waiting |= freed.len() < surplus.len();
             freed.extend(self.deleted_among(&unwanted).await?);
             unwanted.retain(|pin| !freed.contains(&pin.cid));
-            self.hide_private(&unwanted).await?;
+            self.hide_garbage(unwanted.iter().filter(|pin| !pin.is_common).map(|pin| pin.cid).collect())
+                .await?;
             for pin in unwanted {
                 let is_chosen = match deletion {
                     Deletion::None => false,
@@ -245,19 +245,29 @@ impl PlacementService {
         Ok(report)
     }
 
-    /// This cluster has no entries that would say who may read these pins.
-    async fn hide_private(&self, pins: &[FormerPin]) -> Result<()> {
+    /// Hides content that this cluster stores, but that has no entries to say who may read it.
+    #[boxed]
+    pub async fn hide_garbage(&self, cids: Vec<Cid>) -> Result<()> {
         let (tree, mut ops) = (self.local.tree(), Vec::new());
-        for pin in pins.iter().filter(|pin| !pin.is_common) {
-            ops.extend(
-                (!hidden_garbage::contains(&tree, &pin.cid)?).then_some(Op::HideGarbage(StoredCid(pin.cid))),
-            );
+        for cid in cids.into_iter().filter(|cid| inline_content(cid).is_none()) {
+            ops.extend((!hidden_garbage::contains(&tree, &cid)?).then_some(Op::HideGarbage(StoredCid(cid))));
         }
-        if ops.is_empty() || !tree.speaks(version::HIDDEN_GARBAGE)? {
+        if !tree.speaks(version::HIDDEN_GARBAGE)? {
             return Ok(());
         }
-        let change = TreeChange { at: Timestamp::now().unix_nanos(), ops };
-        self.local.consensus.propose(Command::Tree(change)).await.map(drop)
+        for ops in ops.chunks(Command::MAX_BATCH) {
+            let change = TreeChange { at: Timestamp::now().unix_nanos(), ops: ops.to_vec() };
+            self.local.consensus.propose(Command::Tree(change)).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether a holder of a pin may use this peer's IPFS daemon, so that its copy is this one.
+    fn may_share_copy(&self, cid: &Cid) -> Result<bool> {
+        let Some(pin) = self.local.find(cid)?.filter(|_| self.local.ipfs.embedded().is_none()) else {
+            return Ok(false);
+        };
+        Ok(pin.allocations.iter().any(|holder| self.metrics.shares_daemon_with(holder) != Some(false)))
     }
 
     async fn is_absent(&self, cid: Cid) -> Result<bool> {
