@@ -12,7 +12,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::{Method, Request};
 use memchr::memchr;
 use pinfold_base::endpoint::{http_handshake, Connection, Endpoint};
-use pinfold_base::endpoint::{KIND, PEER_ID};
+use pinfold_base::endpoint::{KIND, PEER_ID, WITHHELD};
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
@@ -43,6 +43,7 @@ pub struct StreamedResponse {
     debug: bool,
     length: Option<u64>,
     is_folder: bool,
+    is_withheld: bool,
     done: bool,
     /// The local error that ended the upload, if any.
     upload_failed: Arc<OnceLock<String>>,
@@ -154,6 +155,7 @@ pub(super) fn open(
             answer.headers().get("content-length").and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok());
         let mut answer = StreamedResponse {
             is_folder: answer.headers().get(KIND).is_some_and(|kind| kind == "directory"),
+            is_withheld: answer.headers().contains_key(WITHHELD),
             body: answer.into_body(),
             unread: Bytes::new(),
             line: Vec::new(),
@@ -242,6 +244,11 @@ impl StreamedResponse {
     /// Whether the body is a listing, and not the content of a file.
     pub fn is_folder(&self) -> bool {
         self.is_folder
+    }
+
+    /// Whether an archive lacks files that the caller may not read.
+    pub fn is_withheld(&self) -> bool {
+        self.is_withheld
     }
 
     async fn piece(&mut self) -> Outcome<Option<Bytes>> {

@@ -1,6 +1,7 @@
 //! The leader's background jobs for the file tree. Pending work is read from the state, so a new leader
 //! resumes it.
 
+use super::pins::split::PruningRetry;
 use super::removed::ages::RemovalAges;
 use super::removed::full_board::SpacePressure;
 use super::{FileService, Files};
@@ -30,6 +31,7 @@ enum LeaderJob {
     Update,
     CheckClaims,
     SplitPins { seen: u64 },
+    RetryPruning(PruningRetry),
     ConvertPins { failures: u32 },
     ConvertLinks,
     Expire(RemovalAges),
@@ -44,6 +46,7 @@ impl LeaderJob {
             LeaderJob::Update => ("tree-update", "update the file tree"),
             LeaderJob::CheckClaims => ("tree-check-claims", "check the claims of files"),
             LeaderJob::SplitPins { .. } => ("tree-split-pins", "release the pin of a folder"),
+            LeaderJob::RetryPruning(_) => ("tree-retry-pruning", "free the deleted files of a folder"),
             LeaderJob::ConvertPins { .. } => ("tree-convert-pins", "turn named pins into files"),
             LeaderJob::ConvertLinks => ("tree-convert-links", "convert share links"),
             LeaderJob::Expire(_) => ("tree-expiry", "delete expired files"),
@@ -61,6 +64,7 @@ impl LeaderJob {
             }
             LeaderJob::CheckClaims => Box::pin(files.check_claims()).await,
             LeaderJob::SplitPins { seen } => Box::pin(files.settle_bundles(seen)).await,
+            LeaderJob::RetryPruning(retry) => files.retry_pruning(retry).await,
             LeaderJob::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
             LeaderJob::ConvertLinks => Box::pin(files.convert_links()).await,
             LeaderJob::Expire(ages) => files.expire_restores().await.and(Box::pin(files.expire(ages)).await),
@@ -85,6 +89,7 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
         (LeaderJob::Update, TICK),
         (LeaderJob::CheckClaims, TICK),
         (LeaderJob::SplitPins { seen: 0 }, TICK),
+        (LeaderJob::RetryPruning(PruningRetry::default()), interval),
         (LeaderJob::ConvertPins { failures: 0 }, TICK),
         (LeaderJob::ConvertLinks, TICK),
         (LeaderJob::Expire(ages.clone()), interval),

@@ -86,6 +86,7 @@ use pinfold_state::tree::{
 use pinfold_state::{version, Command};
 use smol::Task;
 use std::collections::HashSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 /// The tree as one [`Principal`] may use it; clone is cheap.
@@ -120,6 +121,8 @@ pub struct FileService {
     thumbnails: Arc<thumbnails::Thumbnails>,
     bundled: Mutex<rights::reading::BundledFiles>,
     supplied: Mutex<rights::block_guard::SuppliedContent>,
+    /// Whether a folder's pin may have been unreadable when it was to be pruned, here or on another leader.
+    needs_pruning: AtomicBool,
     /// Cloned by every upload that this peer is storing.
     receiving: Arc<()>,
     idle_upload_calls: Arc<uploads::add::IdleUploadCalls>,
@@ -143,6 +146,7 @@ impl FileService {
             thumbnails: thumbnails::Thumbnails::new(local),
             bundled: Default::default(),
             supplied: Default::default(),
+            needs_pruning: AtomicBool::new(true),
             receiving: Default::default(),
             idle_upload_calls: Default::default(),
         })

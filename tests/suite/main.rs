@@ -20,6 +20,7 @@ mod access {
     mod replaced_folders;
     mod revoking;
     mod roles;
+    mod separation;
     mod stopped_rewinds;
     mod tokens;
     mod undo;

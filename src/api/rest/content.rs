@@ -6,7 +6,7 @@
 //! | a file | its bytes, with length, `Range` and an `ETag` (content never changes) |
 //! | a folder, or anything with `format=json` | one JSON object: `cid`, `size`, `kind` and `entries`, each a [`ListedEntry`] (of a file: itself) |
 //! | anything with `format=tar` or `format=zip` | an archive, made while it is sent |
-//! | anything with `format=car` | its blocks as a CAR archive; with `dag-scope=block` the first one alone, and with `salvage=true` without those that no board has |
+//! | anything with `format=car` | its blocks as a CAR archive; with `dag-scope=block` the first one alone, and with `salvage=true` without those that no board has; `X-Pinfold-Withheld` then says that private files were left out too |
 //!
 //! `as=NAME` labels a file as what its name says, for a page that shows it, and `download=true` makes a
 //! browser save it so. `X-Pinfold-Kind` says `file`, `directory` or `symlink`. Content is untrusted, so it is
@@ -27,7 +27,7 @@ use bstr::{BString, ByteSlice as _};
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{self, HeaderValue};
 use hyper::StatusCode;
-use pinfold_base::endpoint::KIND;
+use pinfold_base::endpoint::{KIND, WITHHELD};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::input::raw;
@@ -91,8 +91,12 @@ impl Rest {
         let target = self.cluster.network().target(content_path(&call.path)?, false).await?;
         if call.query.get("format") == Some("car") && switch(call, "salvage")? && target.path.names.is_empty()
         {
-            let archive = car::salvage(self.files(call), target.root, &call.memory).await?;
-            return Ok(labelled(Response::new(streamed(archive, None)), CAR));
+            let (archive, is_withheld) = car::salvage(self.files(call), target.root, &call.memory).await?;
+            let mut response = labelled(Response::new(streamed(archive, None)), CAR);
+            if is_withheld {
+                response.headers_mut().insert(WITHHELD, HeaderValue::from_static("true"));
+            }
+            return Ok(response);
         }
         let files = self.files(call);
         let ipfs = files.ipfs_for(&[target.root.to_string()]).await?;

@@ -54,12 +54,12 @@ pub(crate) async fn archive(
 }
 
 /// The archive of a pin with every block that a board has. Where a folder's block is lost, the tree still
-/// leads to its files.
+/// leads to its files. Also returns whether some are withheld from the caller.
 pub(crate) async fn salvage(
     files: Files,
     pin: Cid,
     memory: &RequestMemory,
-) -> Result<BoxStream<'static, Result<Bytes>>> {
+) -> Result<(BoxStream<'static, Result<Bytes>>, bool)> {
     let blocks =
         BlockReader::of(files.backup_reader(&[pin.to_string()]).await?, FIRST_BLOCKS_TIMEOUT, memory);
     let (walk, roots) = if files.may_read_whole(pin).await? {
@@ -67,11 +67,12 @@ pub(crate) async fn salvage(
     } else {
         (BlockWalk::without_root(blocks.clone()), Some(files.files_of_pin(pin)))
     };
+    let is_withheld = roots.is_some();
     let salvage = SalvageWalk { walk, files, pin, roots };
     let found = stream::try_unfold(salvage, |mut salvage| async move {
         Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))
     });
-    Ok(encode(&[pin], blocks.begin(found.boxed()).await?))
+    Ok((encode(&[pin], blocks.begin(found.boxed()).await?), is_withheld))
 }
 
 /// An archive without roots that contains the given blocks in order, skipping those that no board has.

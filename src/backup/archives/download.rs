@@ -37,7 +37,9 @@ impl<'a> Download<'a> {
     /// Why the archive of a pin has ended early, if it has. Fails if the peer is gone.
     pub fn refusal(self) -> Outcome<Option<String>> {
         match self.answer {
-            Ok(_) => Ok(None),
+            Ok(answer) => Ok(answer.is_withheld().then(|| {
+                "a file of it is now in another user's private folder; its other files are saved".to_owned()
+            })),
             Err(Failure::Api(body)) => Ok(Some(body.message)),
             // An older peer that misses a block in the middle of an archive can only break off.
             Err(Failure::Transport(why)) if self.client.call(&Method::GET, "/version").is_ok() => {

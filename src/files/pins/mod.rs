@@ -26,6 +26,6 @@ pub(super) mod pinning;
 mod replacing;
 mod review;
 mod separation;
-mod split;
+pub(super) mod split;
 mod unpinning;
 mod upgrade;

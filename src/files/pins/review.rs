@@ -1,6 +1,7 @@
 //! The leader makes pins match what their entries need: their numbers of copies, and no content that was
 //! deleted for good.
 
+use super::separation::is_common;
 use crate::Files;
 use cid::Cid;
 use futures::TryStreamExt as _;
@@ -74,8 +75,11 @@ impl Files {
         // Replacing a pin can ask for the next review, so it comes last.
         self.commit(batch.take()).await?;
         for (pin, is_mixed, is_revealing, is_outdated) in unfit {
-            if is_revealing && !self.is_being_replaced(&pin.cid)? {
-                Box::pin(self.separate_private(&pin)).await?;
+            // A separation asks for another review, which prunes the pin.
+            if is_revealing
+                && !self.is_being_replaced(&pin.cid)?
+                && Box::pin(self.separate_private(&pin)).await?
+            {
                 continue;
             }
             if self.is_being_replaced(&pin.cid)? || is_outdated && Box::pin(self.prune(&pin, &asked)).await? {
@@ -168,9 +172,11 @@ impl Files {
             users.wanted_copies.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);
         // Splitting frees nothing while one folder needs all of the content with the highest number.
         let is_all_needed = users.whole_folders.values().any(|own| *own == Some(requested));
+        let has_common = users.permissions.iter().any(|access| is_common(access.as_ref()));
         // Users who see only the files that were moved out cannot see the folder's pin, so their backups
         // would miss those files.
-        let is_scattered = pin.name.is_empty() && users.has_strays && users.permissions.len() > 1;
+        let is_scattered =
+            (pin.name.is_empty() || !has_common) && users.has_strays && users.permissions.len() > 1;
         // The public network gets all of a pin or none of it, so a removed or private file would hold back the
         // others.
         let has_private = users.permissions.len() > 1
@@ -182,11 +188,10 @@ impl Files {
             may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
         let is_revealing = may_change
             && !is_mixed
-            && has_private
             && users.has_strays
-            && !pin.name.is_empty()
+            && users.permissions.len() > 1
             && self.service.local.checks_claims()
-            && self.keeps_private_files(&pin.cid)?;
+            && !self.private_content_of(&pin.cid)?.is_empty();
         let is_outdated = may_change
             && (!users.is_whole
                 || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, &pin.cid)?);

@@ -1,71 +1,92 @@
-//! Taking private files out of the pin of a common folder: whoever sees a pin can have all of its content. They get
+//! Takes private files out of the pin of a common folder, which others must be able to back up whole. They get
 //! pins of their own on the same holders, and the next review prunes the folder's.
 
 use crate::Files;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    content_fingerprint, EntryId, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, StoredCid, Viewer,
+    content_fingerprint, opens_wider, pin_of_part, EntryId, Lookup as _, NodePath, Op, OpBatch, StoredCid,
     REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use std::collections::HashSet;
 
+/// Whether everybody may read what has these permissions.
+pub(super) fn is_common(access: Option<&FolderAccess>) -> bool {
+    !opens_wider(access, None)
+}
+
 impl Files {
-    /// Whether a pin has content that none of its common files has. Blocks.
-    pub(super) fn keeps_private_files(&self, pin: &Cid) -> Result<bool> {
-        let mut hidden = HashSet::new();
-        for wants_visible in [false, true] {
+    /// The fingerprints of a pin's content that none of its common files has. Blocks.
+    pub(super) fn private_content_of(&self, pin: &Cid) -> Result<HashSet<u64>> {
+        let mut private = HashSet::new();
+        for wants_common in [false, true] {
             self.tree.any_user(pin, |path| {
                 let is_file = !path.node.is_folder() && path.node.size > 0;
                 let counts = is_file && [ROOT, REMOVED].contains(&path.area()) && path.remnant().is_none();
                 let Some(cid) = path.node.cid().filter(|_| counts) else { return Ok(false) };
-                match (wants_visible, Viewer::Other.sees(self.tree.access(&path)?.as_ref())) {
-                    (false, false) => _ = hidden.insert(content_fingerprint(&cid)),
-                    (true, true) => _ = hidden.remove(&content_fingerprint(&cid)),
+                match (wants_common, is_common(self.tree.access(&path)?.as_ref())) {
+                    (false, false) => _ = private.insert(content_fingerprint(&cid)),
+                    (true, true) => _ = private.remove(&content_fingerprint(&cid)),
                     _ => {}
                 }
                 Ok(false)
             })?;
-            if hidden.is_empty() {
-                return Ok(false);
+            if private.is_empty() {
+                break;
             }
         }
-        Ok(true)
+        Ok(private)
     }
 
-    /// The private entries of a pin, or the common ones if those are fewer. Blocks.
+    /// The private entries of a pin, or the common ones if those have fewer files. A private copy of a common file
+    /// stays, since a hidden pin of its own would hide their CID. Blocks.
     fn smaller_side(&self, pin: &Cid) -> Result<Vec<EntryId>> {
-        let (mut common, mut private) = (Vec::new(), Vec::new());
+        let content = self.private_content_of(pin)?;
+        let (mut common, mut private, mut common_files) = (Vec::new(), Vec::new(), 0);
         self.tree.any_user(pin, |path| {
-            if [ROOT, REMOVED].contains(&path.area()) {
-                let is_common = Viewer::Other.sees(self.tree.access(&path)?.as_ref());
-                if is_common { &mut common } else { &mut private }.push(path.node.id);
+            let node = &path.node;
+            if ![ROOT, REMOVED].contains(&path.area()) {
+                return Ok(false);
+            }
+            if is_common(self.tree.access(&path)?.as_ref()) {
+                common.push(node.id);
+                common_files += usize::from(!node.is_folder());
+            } else if node.is_folder()
+                || node.cid().is_some_and(|cid| content.contains(&content_fingerprint(&cid)))
+            {
+                private.push(node.id);
             }
             Ok(false)
         })?;
-        Ok(if common.len() < private.len() { common } else { private })
+        Ok(if common_files < content.len() { common } else { private })
     }
 
-    pub(super) async fn separate_private(&self, pin: &Pin) -> Result<()> {
-        let (files, cid, mut batch) = (self.clone(), pin.cid, OpBatch::default());
+    /// Returns whether any entry has left the pin.
+    pub(super) async fn separate_private(&self, pin: &Pin) -> Result<bool> {
+        let (files, cid, mut batch, mut has_changed) = (self.clone(), pin.cid, OpBatch::default(), false);
         for id in runtime::unblock(move || files.smaller_side(&cid)).await? {
             let Some(entry) = self.tree.path_to(id)? else { continue };
             let own = self.own_pin_beside(&entry, pin)?;
             if own.is_some() || entry.node.is_folder() {
                 let record = own.map(|own| own.encode());
                 self.push(&mut batch, vec![Op::PinOwn { id, kept_by: Some(StoredCid(cid)), record }]).await?;
+                has_changed = true;
             }
         }
-        self.commit(batch.take()).await
+        self.commit(batch.take()).await.map(|()| has_changed)
     }
 
-    /// A pin for a single file, on the holders of its folder's pin.
+    /// A pin for a single file, with the holders and any private mark of its folder's pin.
     pub(crate) fn own_pin_beside(&self, file: &NodePath, folder: &Pin) -> Result<Option<Pin>> {
-        let ReplicationFactors(replication_min, replication_max) = folder.factors();
-        let beside =
-            |own| Pin { replication_min, replication_max, allocations: folder.allocations.clone(), ..own };
-        Ok(self.own_pin(file)?.map(beside))
+        let Some(own) = self.own_pin(file)? else { return Ok(None) };
+        let mut part = Pin { name: own.name, timestamp: own.timestamp, ..pin_of_part(folder, own.cid, "") };
+        // The folder's mark says nothing about content that has a pin already.
+        if self.service.local.find(&part.cid)?.is_some() {
+            part.set_mark(None);
+        }
+        Ok(Some(part))
     }
 }

@@ -17,6 +17,17 @@ use pinfold_state::tree::{
 };
 use pinfold_state::{Command, Pin};
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+
+/// Most rounds between two attempts to prune a pin that cannot be read: a day, by default.
+const LONGEST_PRUNING_PAUSE: u32 = 288;
+
+/// Counts the leader's rounds between such attempts.
+#[derive(Default)]
+pub(crate) struct PruningRetry {
+    waited: u32,
+    pause: u32,
+}
 
 fn rebundling(keeper: StoredCid, from: Bundle, to: Bundle) -> Op {
     Op::Rebundle { keeper, from: Box::new(from), to: Box::new(to), review: None }
@@ -56,6 +67,7 @@ impl Files {
             Err(_) if !self.keeps_a_folder(cid).await? => return self.split(&cid).await.map(|()| true),
             Err(error) => {
                 log::warn!(target: "cluster", "cannot free deleted files of the folder {cid}: {error}");
+                self.service.needs_pruning.store(true, Ordering::Relaxed);
                 return Ok(false);
             }
         };
@@ -66,6 +78,21 @@ impl Files {
             done => done?,
         }
         Ok(true)
+    }
+
+    /// Asks for another review if a pin could not be pruned, as when its holders were off.
+    pub(crate) async fn retry_pruning(&self, retry: &mut PruningRetry) -> Result<()> {
+        if !deleted_files::are_in_any_pin(&self.tree)? {
+            *retry = PruningRetry::default();
+            return Ok(());
+        }
+        retry.waited = retry.waited.saturating_add(1);
+        if retry.waited > retry.pause && self.service.needs_pruning.swap(false, Ordering::Relaxed) {
+            *retry = PruningRetry { waited: 0, pause: (2 * retry.pause).clamp(1, LONGEST_PRUNING_PAUSE) };
+            let asked = self.commit(vec![Op::Review]).await;
+            asked.inspect_err(|_| self.service.needs_pruning.store(true, Ordering::Relaxed))?;
+        }
+        Ok(())
     }
 
     async fn keeps_a_folder(&self, pin: Cid) -> Result<bool> {

@@ -157,8 +157,9 @@ impl Files {
         }
         if self.is_hidden_garbage(cid)? {
             return Err(Error::forbidden(format!(
-"{cid} belongs to a private folder that no longer has it: add the content again, or use a command on a board"
-)));
+                "{cid} belongs to a private folder that no longer has it: add the content again, or use a command on \
+                 a board"
+            )));
         }
         Err(private_content(cid))
     }

@@ -2,7 +2,8 @@
 //!
 //! This is always a mistake: what counts as two copies may be one, other nodes reach either of the two at
 //! random, and the two cannot connect to each other. pinfold cannot fix it, so it reports it: in the log when
-//! it begins and ends, and in `ipfs.error` of `id` while it lasts. Peers with one daemon do not unpin what the other holds.
+//! it begins and ends, and in `ipfs.error` of `id` while it lasts. Peers with one daemon do not unpin
+//! what the other holds.
 
 use super::MetricsService;
 use crate::monitor::PING;

@@ -1,9 +1,9 @@
 //! Knowing the CID of a private file does not help to read it, publish it, or learn that it exists.
 
-use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::cluster::{cid_of, pinfold, Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
-use crate::support::logins::{open_to_users, opened, Login};
+use crate::support::logins::{open_to_users, opened, Login, PASSWORD};
 use crate::support::public::{boards, reply, Stranger, WebServer};
 use cid::multibase::Base;
 use cid::{Cid, Hash};
@@ -217,7 +217,8 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
         (peer.does(&["add", "-Q", &cluster.local("papers", &files)]), peer.add_user("boss", &[]));
     // A link keeps the folder's pin whole.
     peer.does(&["share", &folder]);
-    peer.runs("mv papers/letter papers/index.html papers/sub own");
+    let copied = peer.does(&["ls", "--cid", "papers/d"]);
+    peer.runs("cp papers/d own; mv papers/letter papers/index.html papers/sub own");
     peer.put("own/sub/new", "changes the folder");
     let statuses = |name: &str| {
         [
@@ -249,6 +250,10 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
     let backup = || admin.ask(peer, &format!("GET /ipfs/{folder}?format=car&salvage=true"), "");
     let (status, saved) = backup();
     assert!(status == 200 && saved.contains("three") && !saved.contains("dear bank"), "{saved}");
+    let remote = ["--host", &peer.url(), "--basic-auth", &format!("boss:{PASSWORD}"), "--force-http"];
+    let saved =
+        pinfold().args(remote).args(["backup", "--content", &cluster.local("bk", &[])]).output().unwrap();
+    assert!(String::from_utf8_lossy(&saved.stderr).contains("another user's private folder"), "{saved:?}");
 
     peer.does(&["share", "rm", peer.json("GET", "/links")[0]["id"].as_str().unwrap()]);
     becomes(false, || peer.pinned_cids().contains(&folder));
@@ -256,7 +261,7 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
         !peer.pinned_cids().contains(&peer.does(&["ls", "--cid", "papers/a"])),
         "only private files get pins"
     );
-    assert_eq!(backup().0, 403);
+    assert_eq!([backup().0, admin.status(peer.rest(), &format!("GET /ipfs/{copied}"))], [403, 200]);
     assert_eq!((all_at_once(), kubo_calls()), ([403; 6], [true; 4]));
     assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}/sub?format=tar")), 403);
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);

@@ -1,0 +1,61 @@
+//! What happens to the pin of an added folder when some of its files get other readers.
+
+use super::linking::hide_file;
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::logins::opened;
+use pinfold_base::types::PUBLIC_KEY;
+use serde_json::json;
+
+const FILES: [(&str, &str); 4] = [("a", "one"), ("b", "two"), ("sub/c", "three"), ("sub/d", "four")];
+
+fn cid_at(peer: &Peer, path: &str) -> String {
+    peer.does(&["ls", "--cid", path])
+}
+
+#[test]
+fn a_file_that_gets_its_own_pin_keeps_the_private_mark() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    hide_file(peer);
+    let folder = peer.does(&["add", "-Q", &cluster.local("tax", &FILES)]);
+    peer.runs("private tax; mv tax/b tax/sub own");
+    let own = cid_at(peer, "tax/a");
+    becomes(true, || peer.pinned_cids().contains(&own));
+    let mark = |cid: &str| peer.json("GET", &format!("/allocations/{cid}"))["metadata"].take();
+    assert!(!peer.pinned_cids().contains(&cid_at(peer, "own/b")), "the smaller side leaves {folder}");
+    assert_eq!(mark(&own), json!({ PUBLIC_KEY: "false" }));
+}
+
+#[test]
+fn a_folder_that_two_private_ones_share_is_split() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    for name in ["ann", "bob"] {
+        peer.add_user(name, &[]);
+    }
+    becomes(["ann", "bob"], || peer.names(""));
+    let folder = peer.does(&["add", "-Q", &cluster.local("papers", &FILES)]);
+    peer.runs("mv papers ann; mv ann/papers/a bob");
+    becomes(false, || peer.pinned_cids().contains(&folder));
+    assert_eq!([peer.read("bob/a"), peer.read("ann/papers/sub/d")], ["one", "four"]);
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_pin_is_pruned_when_its_holder_is_back() {
+    let mut cluster = Cluster::with(2, |_, config| config["cluster"]["state_sync_interval"] = json!("200ms"));
+    let local = cluster.local("papers", &FILES);
+    let [leader, holder] = &mut cluster.peers[..] else { panic!("two peers") };
+    leader.runs("peers vote p1 off");
+    leader.wait_voters(1);
+    hide_file(leader);
+    let folder =
+        holder.does(&["add", "-Q", "--wait", "--rmin=1", "--rmax=1", "--allocations", &holder.id(), &local]);
+    holder.stop();
+    leader.runs("mv papers/a own");
+    becomes(true, || leader.log().matches("cannot free deleted files").count() > 1);
+    holder.start(&["daemon"]);
+    becomes(false, || leader.pinned_cids().contains(&folder));
+    assert_eq!([leader.read("own/a"), leader.read("papers/b")], ["one", "two"]);
+}
