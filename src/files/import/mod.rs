@@ -543,8 +543,7 @@ impl TreeMerge {
         if !level.is_removed {
             self.restore_settings(present, &saved.record, &level.path).await?;
         }
-        if !level.is_removed && !level.is_added && !present.is_folder() && present.id != saved.record.entry.id
-        {
+        if !level.is_removed && !level.is_added && !present.is_folder() {
             self.make_ordinary(present).await?;
         }
         self.heal(present, saved, &level.path).await

@@ -1,9 +1,10 @@
 //! What happens to the pin of an added folder when some of its files get other readers.
 
 use super::linking::hide_file;
-use crate::support::cluster::{Cluster, Peer};
+use crate::support::cluster::{Cluster, Peer, PATIENCE};
 use crate::support::files::becomes;
 use crate::support::logins::opened;
+use crate::support::wait_for;
 use pinfold_base::types::PUBLIC_KEY;
 use serde_json::json;
 
@@ -54,8 +55,11 @@ fn a_pin_is_pruned_when_its_holder_is_back() {
         holder.does(&["add", "-Q", "--wait", "--rmin=1", "--rmax=1", "--allocations", &holder.id(), &local]);
     holder.stop();
     leader.runs("mv papers/a own");
-    becomes(true, || leader.log().matches("cannot free deleted files").count() > 1);
+    becomes(true, || leader.log().contains("cannot free deleted files"));
     holder.start(&["daemon"]);
-    becomes(false, || leader.pinned_cids().contains(&folder));
+    // The leader's job rests four times as long as its failed read took.
+    wait_for("the pruning", 2 * PATIENCE, || {
+        (!leader.pinned_cids().contains(&folder)).then_some(()).ok_or(leader.log())
+    });
     assert_eq!([leader.read("own/a"), leader.read("papers/b")], ["one", "two"]);
 }

@@ -288,3 +288,16 @@ fn a_backup_from_another_machine_gives_a_namesake_no_rights() {
         ("private", 404)
     );
 }
+
+#[test]
+fn a_file_that_was_ordinary_in_a_later_backup_outlasts_the_unpin_of_its_folder() {
+    let cluster = Cluster::of(1);
+    let (board, later) = (&cluster.peers[0], cluster.local("later", &[]));
+    let folder = board.does(&["add", "-Q", &cluster.local("album", &[("a", "one"), ("b", "two")])]);
+    let earlier = back_up(&cluster);
+    delete(board, "album/a");
+    board.does(&["backup", "--content", &later]);
+    delete(board, "album");
+    board.runs(&format!("restore {earlier}; restore {later}; pin rm --no-status {folder}"));
+    assert_eq!(board.read("album/b"), "two");
+}

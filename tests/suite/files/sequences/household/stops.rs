@@ -1,24 +1,40 @@
 //! The same search, with operations that stop after a random number of commits.
 
 use super::{draw, escaped, is_within, try_seeds, Content, Failure, Household, Kind, Step, PEOPLE};
+use crate::files::sequences::promises::entries_of;
 use crate::support::dice::Dice;
 use crate::support::logins::Login;
 use pinfold_base::clock::Timestamp;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What would be in reach of a link or a token for one of these folders is watched too.
 const WATCHED: [&str; 4] = ["Family", "Scratch", "Backups", "Duo"];
 
 impl Household {
-    /// Each reader with each content that they can read.
-    fn readable(&self) -> BTreeSet<(&'static str, Content)> {
+    /// The path of every folder in the tree, by its id.
+    fn folders(&self) -> BTreeMap<u64, String> {
+        let export = self.peer().lines("/allocations?tree=true&consistency=strong");
+        let live = entries_of(&export).into_iter().filter(|entry| entry.is_folder && !entry.is_removed);
+        live.map(|folder| (folder.id, folder.origin)).collect()
+    }
+
+    /// Each reader with each content that they can read. Links and tokens follow a folder when it is renamed, so the
+    /// watched ones are found by their ids in `first`.
+    fn readable(&self, first: &BTreeMap<u64, String>) -> BTreeSet<(&'static str, Content)> {
         let mut readable = BTreeSet::new();
         for (name, login) in PEOPLE.into_iter().zip(&self.logins) {
             readable.extend(self.tree(login).into_values().flatten().map(|content| (name, content)));
         }
-        for (path, content) in self.tree(&Login::default()) {
-            readable.extend(WATCHED.into_iter().find(|folder| is_within(&path, folder)).zip(content));
+        let (now, tree) = (self.folders(), self.tree(&Login::default()));
+        for (id, name) in first {
+            let Some((watched, folder)) =
+                WATCHED.into_iter().find(|watched| watched == name).zip(now.get(id))
+            else {
+                continue;
+            };
+            let inside = tree.iter().filter(|(path, _)| is_within(path, folder));
+            readable.extend(inside.filter_map(|(_, content)| Some((watched, (*content)?))));
         }
         readable
     }
@@ -44,8 +60,13 @@ impl Household {
     }
 
     /// Stops a rewind again and again. Nobody may read more in between than before or after it.
-    fn check_stopped_rewind(&mut self, to: Timestamp, dice: &mut Dice) -> Result<(), String> {
-        let (before, mut between) = (self.readable(), BTreeSet::new());
+    fn check_stopped_rewind(
+        &mut self,
+        to: Timestamp,
+        first: &BTreeMap<u64, String>,
+        dice: &mut Dice,
+    ) -> Result<(), String> {
+        let (before, mut between) = (self.readable(first), BTreeSet::new());
         for attempt in 0.. {
             // The copy that a move leaves in Removed takes many commits, and starts over each time.
             let commits = 1 + dice.below(2) + attempt / 20;
@@ -58,9 +79,9 @@ impl Household {
                 break;
             }
             assert!(answer.contains("PINFOLD_TEST_COMMITS"), "{answer}");
-            between.extend(self.readable());
+            between.extend(self.readable(first));
         }
-        let leaked = &(&between - &before) - &self.readable();
+        let leaked = &(&between - &before) - &self.readable(first);
         if leaked.is_empty() {
             Ok(())
         } else {
@@ -72,6 +93,7 @@ impl Household {
 fn run(seed: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
     let (mut home, mut dice) = (Household::start(true), Dice::new(&format!("stops {seed}")));
     let (start, then, mut succeeded) = (Timestamp::now(), home.snapshot(), 0);
+    let first = home.folders();
     let mut check = || {
         for step in steps.iter().filter(|step| step.kind != Kind::Empty) {
             let may_stop = matches!(step.kind, Kind::Move | Kind::Copy | Kind::Restore | Kind::Rewind);
@@ -82,7 +104,7 @@ fn run(seed: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
         }
         home.commits = None;
         (0..8).for_each(|_| home.displace_folder(&mut dice));
-        home.check_stopped_rewind(start, &mut dice)?;
+        home.check_stopped_rewind(start, &first, &mut dice)?;
         let now = home.snapshot();
         if now == then {
             Ok(())
