@@ -88,6 +88,13 @@ fn log_and_state_keep_what_they_acknowledged() {
 }
 
 #[test]
+fn a_kill_between_two_new_folders_leaves_neither_unflushed() {
+    if let Err(failure) = images::store::search(1_799_044_772, 300, None) {
+        panic!("{}", failure.message);
+    }
+}
+
+#[test]
 #[ignore = "the workload that the tests record"]
 fn child_node() {
     images::node::child();

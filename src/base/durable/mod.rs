@@ -36,24 +36,30 @@ pub fn sync_folder(folder: &Path) -> Result<()> {
 }
 
 /// Creates a folder and any missing ancestors, for this user only. Its name is durable when this returns.
+///
+/// Each level is flushed before the next one is made. A kill therefore leaves at most the deepest level unflushed,
+/// and the next call begins with that one.
 pub fn make_folder(folder: &Path) -> Result<()> {
     let missing: Vec<&Path> =
         folder.ancestors().take_while(|p| !p.as_os_str().is_empty() && !hint::exists(p)).collect();
-    let doing = || format!("creating the folder {}", folder.display());
-    DirBuilder::new().recursive(true).mode(0o700).create(folder).context(doing())?;
-    for made in missing.iter().rev() {
-        if let Some(above) = above(made) {
-            sync_folder(above)?;
-        }
-    }
-    // If the folder existed, an earlier run may have created it and been killed before the flush. If we may
-    // not open its parent, someone else created it.
-    match above(folder).filter(|_| missing.is_empty()).map(|above| (above, File::open(above))) {
-        None => Ok(()),
-        Some((_, Err(error))) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
-        Some((above, opened)) => {
-            opened.and_then(|f| f.sync_all()).context(format!("flushing the folder {}", above.display()))
-        }
+    // `recursive` accepts a folder that exists, and refuses a file in its place.
+    let create = |level: &Path| {
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(level);
+        made.context(format!("creating the folder {}", folder.display()))
+    };
+    let Some(top) = missing.last() else { return create(folder).and_then(|()| sync_existing_name(folder)) };
+    sync_existing_name(folder_of(top))?;
+    missing.iter().rev().try_for_each(|level| create(level).and_then(|()| sync_folder(folder_of(level))))
+}
+
+/// Flushes the name of a folder that an earlier run may have made. If the parent is closed to this user, or its file
+/// system takes no flushes, somebody else has made the folder.
+fn sync_existing_name(folder: &Path) -> Result<()> {
+    use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+    let Some(parent) = above(folder) else { return Ok(()) };
+    match File::open(parent).and_then(|f| f.sync_all()) {
+        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput | ReadOnlyFilesystem) => Ok(()),
+        flushed => flushed.context(format!("flushing the folder {}", parent.display())),
     }
 }
 
