@@ -1,6 +1,7 @@
 //! The services of a cluster of one, in process: real Raft and calls, stores in memory, and a scripted IPFS
 //! node.
 
+mod discarding;
 mod fixture;
 
 use crate::Principal;

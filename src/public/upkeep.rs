@@ -96,7 +96,7 @@ pub(super) async fn account(public_node: Arc<PublicNode>) {
         public_node.exposure.allowance.store(left, Relaxed);
         if std::mem::replace(&mut had_allowance, left > 0) != had_allowance {
             if left == 0 {
-                log::warn!(target: "public", "daily_upload is used up: nothing is served to the public network until midnight UTC");
+                log::warn!(target: "public", "daily_upload is used up: nothing is served or announced to the public network until midnight UTC");
             }
             public_node.present().await;
         }

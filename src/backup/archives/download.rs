@@ -38,7 +38,8 @@ impl<'a> Download<'a> {
     pub fn refusal(self) -> Outcome<Option<String>> {
         match self.answer {
             Ok(answer) => Ok(answer.is_withheld().then(|| {
-                "a file of it is now in another user's private folder; its other files are saved".to_owned()
+                "one of its files is private by now, so only a backup on a board can have all of it"
+                    .to_owned()
             })),
             Err(Failure::Api(body)) => Ok(Some(body.message)),
             // An older peer that misses a block in the middle of an archive can only break off.

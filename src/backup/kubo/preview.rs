@@ -102,7 +102,7 @@ impl Estimate {
         }
         lines.extend((self.doubtful > 0).then(|| {
             format!(
-                "Would leave {} without a name, which may be deleted private files.",
+                "Would leave {} in Kubo: a pin without a name may be a deleted private file.",
                 counted(self.doubtful, "pin")
             )
         }));

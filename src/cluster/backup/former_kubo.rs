@@ -36,7 +36,7 @@ pub fn record_if_switched(state: &Arc<dyn StateStore>, data: &Path, has_store: b
     }
     if FingerprintFile(data.join(shared_node::FILE)).count()? > 0 {
         // Another member has pinned there too, so a record of this peer's pins would mislead.
-        file.clear();
+        file.remove_durably()?;
     } else if is_marked || !keys.is_empty() {
         // An empty record still tells that none of Kubo's pins was this peer's.
         keys.sort_unstable();

@@ -283,7 +283,7 @@ impl Files {
         for link in self.tree.children(LINKED, b"", MAX_LINKS)? {
             // Also those that show nothing now, since their creators may get their rights back.
             if self.followed_by(&link)?.is_some_and(|target| target.nodes().any(|above| above.id == folder)) {
-                self.commit(vec![Op::Discard(link.expected())]).await?;
+                self.commit(ending(&link)).await?;
                 self.audit(&format!("revoked the link {:016x}", link.id)).await;
             }
         }

@@ -1,7 +1,7 @@
 //! The leader makes pins match what their entries need: their numbers of copies, and no content that was
 //! deleted for good.
 
-use super::separation::is_common;
+use crate::rights::access::is_common;
 use crate::Files;
 use cid::Cid;
 use futures::TryStreamExt as _;

@@ -1,5 +1,6 @@
 //! Shortens the list of [hidden garbage](hidden_garbage) after each collection on this board.
 
+use super::access::is_common;
 use crate::{FileService, Files};
 use async_trait::async_trait;
 use cid::Cid;
@@ -8,7 +9,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::principal::Principal;
-use pinfold_state::tree::{hidden_garbage, opens_wider, Node, Op, OpBatch, StoredCid, ROOT};
+use pinfold_state::tree::{hidden_garbage, Node, Op, OpBatch, StoredCid, ROOT};
 use pinfold_state::Command;
 use std::sync::Arc;
 
@@ -72,7 +73,7 @@ impl Files {
             let Some(cid) = found?.1.cid() else { return Ok(None) };
             Ok(hidden_garbage::contains(&tree, &cid)?.then_some(Op::ForgetGarbage(StoredCid(cid))))
         };
-        let common = self.tree.walk(ROOT).only(|node| !opens_wider(node.access(), None));
+        let common = self.tree.walk(ROOT).only(|node| is_common(node.access()));
         let mut ops = runtime::unblocked(common.map(forgetting).filter_map(Result::transpose));
         let mut batch = OpBatch::default();
         while let Some(op) = ops.try_next().await? {

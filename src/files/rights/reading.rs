@@ -12,7 +12,8 @@ use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
 use pinfold_state::tree::{
-    hidden_garbage, EntryId, Lookup as _, Node, RestoreLookup as _, Viewer, LINKED, REMOVED, ROOT, STAGED,
+    hidden_garbage, EntryId, Lookup as _, Node, RestoreLookup as _, Viewer, DISCARDED, LINKED, REMOVED, ROOT,
+    STAGED,
 };
 use pinfold_state::{Command, Event};
 use std::hash::{BuildHasher as _, RandomState};
@@ -170,8 +171,7 @@ impl Files {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
-        let mut is_hidden =
-            !self.is_restoring && self.tree.is_hidden_by_restore(cid)? || self.is_hidden_garbage(cid)?;
+        let mut is_hidden = !self.is_restoring && self.tree.is_hidden_by_restore(cid)?;
         for id in self.bundled_with(cid)? {
             let Some(path) = self.tree.path_to(id)?.filter(|path| has_content(&path.node, cid)) else {
                 continue;
@@ -181,6 +181,8 @@ impl Files {
             }
             is_hidden = true;
         }
+        // After the entries, since a purge turns them into hidden garbage.
+        is_hidden = is_hidden || self.is_hidden_garbage(cid)?;
         Ok(is_hidden && !self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)))
     }
 
@@ -251,12 +253,19 @@ impl Files {
                 (top.access().is_some() || top.id == REMOVED).then(|| (top.id, top.size, top.files())),
             );
         }
+        if hidden_garbage::any_awaits_purge(&self.tree)? {
+            let discarded = self.tree.area(DISCARDED)?;
+            folders.push((DISCARDED, discarded.size, discarded.files()));
+        }
         if folders == index.folders {
             return Ok(());
         }
         let mut entries = Vec::new();
+        let may_be_private = |node: &Node| {
+            node.folder != DISCARDED || hidden_garbage::awaits_purge(&self.tree, node.id) != Ok(false)
+        };
         for (folder, ..) in &folders {
-            for found in self.tree.walk(*folder) {
+            for found in self.tree.walk(*folder).only(may_be_private) {
                 let (_, node) = found?;
                 // Empty files and folders are never private.
                 let cid = node.cid().filter(|_| node.own_pin().is_none() && node.size > 0);

@@ -83,7 +83,7 @@ pub(super) fn check(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) 
         let fix = own("config set ipfs_connector.embedded.daily_upload=SIZE");
         findings.push(Finding::warn(
             "network",
-            "today's upload limit is used up, so strangers are served nothing",
+            "today's upload limit is used up, so nothing is served or announced",
             fix,
         ));
     }

@@ -29,6 +29,15 @@ pub fn is_empty(state: &impl Lookup) -> Result<bool> {
     Ok(page(state, None, 1)?.is_empty())
 }
 
+/// Whether a discarded entry was restricted. Its hashes join the list only when it is purged.
+pub fn awaits_purge(state: &impl Lookup, top: EntryId) -> Result<bool> {
+    Ok(state.row(&discard_key(top))?.is_some())
+}
+
+pub fn any_awaits_purge(state: &impl Lookup) -> Result<bool> {
+    Ok(!state.rows(rows::RESTRICTED_DISCARD, b"", 1)?.is_empty())
+}
+
 /// A part of the list, as raw CIDs.
 pub fn page(state: &impl Lookup, after: Option<&Cid>, limit: usize) -> Result<Vec<Cid>> {
     let after = after.map(|cid| cid.hash().to_bytes()).unwrap_or_default();
@@ -58,7 +67,7 @@ impl TreeEditor<'_> {
     /// Call this before a discarded entry is deleted. The entry that was discarded itself comes last.
     pub(super) fn hide_if_restricted(&mut self, path: &NodePath) -> Result<()> {
         let Some(top) = path.top() else { return Ok(()) };
-        if self.txn.row(&discard_key(top.id))?.is_none() {
+        if !awaits_purge(&*self.txn, top.id)? {
             return Ok(());
         }
         // Empty files and folders are never private.

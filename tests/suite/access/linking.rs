@@ -253,7 +253,7 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
     let remote = ["--host", &peer.url(), "--basic-auth", &format!("boss:{PASSWORD}"), "--force-http"];
     let saved =
         pinfold().args(remote).args(["backup", "--content", &cluster.local("bk", &[])]).output().unwrap();
-    assert!(String::from_utf8_lossy(&saved.stderr).contains("another user's private folder"), "{saved:?}");
+    assert!(String::from_utf8_lossy(&saved.stderr).contains("one of its files is private"), "{saved:?}");
 
     peer.does(&["share", "rm", peer.json("GET", "/links")[0]["id"].as_str().unwrap()]);
     becomes(false, || peer.pinned_cids().contains(&folder));

@@ -54,7 +54,7 @@ pub(super) const VARIABLES: &[(&str, &str)] = &[
     (
         "CREDENTIALS_DIRECTORY",
         "Set by systemd: a file in it that is named like a variable `CLUSTER_*`, optionally prefixed with \
-         `pinfold.`, replaces that variable if it is not set.",
+         `pinfold.`, replaces that variable if it is not set. A folder that this user may not list counts as empty.",
     ),
     ("HOME", "The folder to use if none is given."),
     (
