@@ -12,6 +12,8 @@ mod household;
 mod private_marks;
 mod promises;
 mod revocations;
+mod shared_kubo;
+mod sidecars;
 mod steps;
 
 use crate::support::dice::Dice;

@@ -78,6 +78,18 @@ fn obtained(board: &Peer, admin: &Login, path: &str) -> String {
     answers.map(|answer| String::from_utf8_lossy(&answer.body).into_owned()).collect()
 }
 
+/// What a share link to a path below a CID shows, if the admin can make one.
+fn shared(board: &Peer, admin: &Login, path: &str) -> String {
+    let (200..=299, link) = admin.ask(board, &format!("POST /links?path=/ipfs/{path}"), "") else {
+        return String::new();
+    };
+    let link: serde_json::Value = serde_json::from_str(&link).expect("JSON");
+    let [address, id] = ["path", "id"].map(|field| link[field].as_str().expect(field));
+    let shown = admin.ask(board, &format!("GET {address}"), "").1;
+    board.does(&["share", "rm", id]);
+    shown
+}
+
 fn run(_: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
     let mut cluster = opened();
     let texts = FILES.map(content);
@@ -105,7 +117,9 @@ fn run(_: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
         }
         let archives = [&root, &folder].map(|cid| obtained(board, &admin, cid)).concat();
         for (cid, file) in files.iter().filter(|(cid, _)| is_private.get(*cid) == Some(&true)) {
-            let direct = [cid, &format!("{root}/{file}")].map(|path| obtained(board, &admin, path)).concat();
+            let paths = [cid, &format!("{root}/{file}")];
+            let direct =
+                paths.map(|path| obtained(board, &admin, path) + &shared(board, &admin, path)).concat();
             if archives.contains(&content(file)) || direct.contains(&content(file)) {
                 return fail(format!("the admin gets {file}"));
             }

@@ -25,6 +25,9 @@ enum Step {
     ReplaceFolder,
     Copy(&'static str),
     MoveOut(&'static str),
+    /// Uploads the same bytes to a restricted folder, where they get a pin without a mark.
+    SaveRestricted(&'static str),
+    MoveToRestricted(&'static str),
     Remove(&'static str),
     Undelete(&'static str),
     EmptyRemoved,
@@ -50,6 +53,8 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
             ReplaceFolder,
             Copy(entry),
             MoveOut(entry),
+            SaveRestricted(file),
+            MoveToRestricted(entry),
             Remove(entry),
             Undelete(entry),
             EmptyRemoved,
@@ -100,6 +105,10 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
         }
         Step::Copy(path) => drive("COPY", path, &format!("copy{number}")),
         Step::MoveOut(path) => runs(&["mv", path, &format!("moved{number}")]),
+        Step::SaveRestricted(path) => {
+            exists(path) && board.dav(&format!("PUT own/same{number}"), &[], board.read(path)).status < 300
+        }
+        Step::MoveToRestricted(path) => runs(&["mv", path, &format!("own/moved{number}")]),
         Step::Remove(path) => runs(&["rm", path]),
         Step::Undelete(path) => runs(&["removed", "--restore", path]),
         Step::EmptyRemoved => runs(&["removed", "--empty"]),
@@ -124,7 +133,8 @@ fn run(_: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
     });
     cluster.peers[0].put("note", "first");
     assert!(upload(&cluster, &FILES[1..], 0, "-Q"));
-    cluster.peers[0].runs("private note; private diary; public --all");
+    cluster.peers[0].runs("mkdir own; private note; private diary; public --all");
+    Login::default().json(&cluster.peers[0], "PATCH /files/own", r#"{"access":{"others":"none"}}"#);
     assert!(take(&mut cluster, Step::BackUp, &[]));
     let (mut private, mut times, mut commands, mut succeeded) = (BTreeMap::new(), Vec::new(), Vec::new(), 0);
     for number in 0..=steps.len() {
