@@ -115,7 +115,8 @@ pub const ENDING_LINKS: u16 = 26;
 /// another pin keeps its private mark, and an item in Removed can get a least retention time.
 pub const SOURCE_IDENTITIES: u16 = 27;
 
-/// From this version on, what is deleted for good from a restricted folder stays hidden until it is collected.
+/// From this version on, what is deleted for good from a restricted folder stays hidden until it is collected, and
+/// a file that leaves its folder's pin keeps the private mark although a hidden pin has the same content.
 pub const HIDDEN_GARBAGE: u16 = 28;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they

@@ -9,7 +9,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::Pin;
 
-/// In the folder of the log.
+/// In the folder of the log. It exists, even if empty, once the daemon has been shared.
 pub const FILE: &str = "shared-node";
 
 fn fingerprint(peer: &PeerId) -> Fingerprint {

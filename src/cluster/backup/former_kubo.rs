@@ -3,6 +3,7 @@
 
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::{durable, lookup};
+use pinfold_peer::placement::leftovers::LeftoverList;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use pinfold_tracker::{shared_node, TableReader};
@@ -24,7 +25,12 @@ pub fn note_use(data: &Path) -> Result<()> {
 
 /// Call this at a start with the embedded node, before the tracker runs. Releases before 0.32 did not note their
 /// use of Kubo, so having pins but no block store counts as a switch too.
-pub fn record_if_switched(state: &Arc<dyn StateStore>, data: &Path, has_store: bool) -> Result<()> {
+pub fn record_if_switched(
+    state: &Arc<dyn StateStore>,
+    data: &Path,
+    leftovers: &LeftoverList,
+    has_store: bool,
+) -> Result<()> {
     let (marker, file) = (data.join(USES_KUBO), FingerprintFile(data.join(PINS_FILE)));
     let is_marked = lookup::exists(&marker)?;
     if !is_marked && has_store {
@@ -34,8 +40,8 @@ pub fn record_if_switched(state: &Arc<dyn StateStore>, data: &Path, has_store: b
     while let Some((key, _)) = records.next_row()? {
         keys.push(Fingerprint::of(&key));
     }
-    if FingerprintFile(data.join(shared_node::FILE)).count()? > 0 {
-        // Another member has pinned there too, so a record of this peer's pins would mislead.
+    if lookup::exists(&data.join(shared_node::FILE))? || leftovers.exists()? {
+        // Another member, or this peer in a former membership, has pinned there too. A record would mislead.
         file.remove_durably()?;
     } else if is_marked || !keys.is_empty() {
         // An empty record still tells that none of Kubo's pins was this peer's.
@@ -47,4 +53,26 @@ pub fn record_if_switched(state: &Arc<dyn StateStore>, data: &Path, has_store: b
         std::fs::remove_file(&marker).context(marker.display())?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_state::store::memory::MemoryState;
+
+    #[test]
+    fn there_is_no_record_of_a_kubo_that_has_other_pins_of_peers() {
+        for (other, has_record) in
+            [("unrelated", true), (shared_node::FILE, false), ("leftovers.ndjson", false)]
+        {
+            let folder = tempfile::tempdir().unwrap();
+            let (data, state) = (folder.path(), Arc::new(MemoryState::new()) as Arc<dyn StateStore>);
+            for name in [other, PINS_FILE] {
+                std::fs::write(data.join(name), b"").unwrap();
+            }
+            note_use(data).unwrap();
+            record_if_switched(&state, data, &LeftoverList::in_folder(data), false).unwrap();
+            assert_eq!(lookup::exists(&data.join(PINS_FILE)), Ok(has_record), "{other}");
+        }
+    }
 }

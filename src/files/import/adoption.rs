@@ -7,7 +7,7 @@ use cid::Cid;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::{Error, Result};
-use pinfold_state::tree::{FolderForm, Lookup as _, NodePath, StoredCid, ROOT};
+use pinfold_state::tree::{FolderForm, Lookup as _, NodePath, RestoreLookup as _, StoredCid, ROOT};
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /kubo/files`.
@@ -35,7 +35,8 @@ impl Files {
     #[boxed]
     pub async fn adopt(&self, Adoption { path, cid: StoredCid(cid), public }: Adoption) -> Result<String> {
         self.principal.check_admin("reach content by its CID")?;
-        let (path, files) = (TreePath::of(path)?, self.clone().adopting());
+        let path = TreePath::of(path)?;
+        let files = Files { is_adopting: self.tree.restore_claim(&cid)?.is_some(), ..self.clone() };
         let refusal = |why: &str| {
             Err(Error::conflict(format!("{:?} {why}: choose another folder with --into", path.to_string())))
         };

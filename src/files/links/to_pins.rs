@@ -61,6 +61,7 @@ impl Files {
         let cid =
             what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
         self.check_pin(cid).await?;
+        self.check_linked(cid, true).await?;
         let Some(pin) = self.service.local.find(&cid)? else {
             return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
         };

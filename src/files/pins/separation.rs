@@ -7,7 +7,8 @@ use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    content_fingerprint, pin_of_part, EntryId, Lookup as _, NodePath, Op, OpBatch, StoredCid, REMOVED, ROOT,
+    content_fingerprint, inherits_mark, pin_of_part, EntryId, Lookup as _, NodePath, Op, OpBatch, StoredCid,
+    REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use std::collections::HashSet;
@@ -77,8 +78,8 @@ impl Files {
     pub(crate) fn own_pin_beside(&self, file: &NodePath, folder: &Pin) -> Result<Option<Pin>> {
         let Some(own) = self.own_pin(file)? else { return Ok(None) };
         let mut part = Pin { name: own.name, timestamp: own.timestamp, ..pin_of_part(folder, own.cid, "") };
-        // The folder's mark says nothing about content that has a pin already.
-        if self.service.local.find(&part.cid)?.is_some() {
+        if part.mark().is_some() && !inherits_mark(&self.tree, self.service.local.find(&part.cid)?.as_ref())?
+        {
             part.set_mark(None);
         }
         Ok(Some(part))

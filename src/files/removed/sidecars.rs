@@ -35,7 +35,9 @@ impl Files {
 
     /// Whether a node is a sidecar that goes with its file, or has gone with it.
     pub(super) fn follows_its_file(&self, node: &Node) -> Result<bool> {
-        let Some(name) = node.name.strip_prefix(PREFIX).filter(|_| is_sidecar(node)) else {
+        let Some(name) =
+            node.name.strip_prefix(PREFIX).filter(|name| is_sidecar(node) && !name.starts_with(PREFIX))
+        else {
             return Ok(false);
         };
         let file = Name::new(name).map_or(Ok(None), |name| self.tree.child(node.folder, &name.key))?;

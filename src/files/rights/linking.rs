@@ -15,7 +15,7 @@ use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::{DataType, PbNode, UnixFs};
 use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
-use pinfold_state::tree::{Lookup as _, Viewer, LINKED, ROOT};
+use pinfold_state::tree::{Lookup as _, Viewer, LINKED, REMOVED, ROOT};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -260,6 +260,16 @@ impl Files {
         while !suspects.is_empty() {
             let Some((_, node)) = visible.next().transpose()? else { break };
             node.cid().inspect(|cid| _ = suspects.remove(cid.hash()));
+        }
+        let mut removed = self.tree.walk(REMOVED);
+        while !suspects.is_empty() {
+            let Some((_, node)) = removed.next().transpose()? else { break };
+            let is_wanted = |cid: &Cid| node.keeper.is_some() && suspects.contains(cid.hash());
+            let Some(cid) = node.cid().filter(is_wanted) else { continue };
+            let Some(path) = self.tree.path_to(node.id)? else { continue };
+            if self.principal.sees(self.tree.access(&path)?.as_ref()) {
+                suspects.remove(cid.hash());
+            }
         }
         Ok(suspects)
     }

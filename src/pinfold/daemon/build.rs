@@ -137,8 +137,11 @@ pub(super) async fn note_kind_of_node(config: &Config, folder: &PeerFolder, stat
             home: folder.path().to_owned(),
         }),
     };
+    let leftovers = pinfold_cluster::LeftoverList::in_folder(folder.path());
     let noted = pinfold_base::runtime::unblock(move || match store {
-        Some(store) => former_kubo::record_if_switched(&state, &data, lookup::exists(&store.note())?),
+        Some(store) => {
+            former_kubo::record_if_switched(&state, &data, &leftovers, lookup::exists(&store.note())?)
+        }
         None => former_kubo::note_use(&data),
     });
     if let Err(error) = noted.await {

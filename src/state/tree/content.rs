@@ -6,8 +6,8 @@
 
 use super::apply::{refuse, TreeEditor};
 use super::{
-    rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors, RestoreLookup as _,
-    StoredCid, DISCARDED,
+    opens_wider, rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
+    RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
@@ -42,6 +42,29 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
     };
     part.set_mark(whole.private_mark());
     part
+}
+
+/// Whether a file that leaves its folder's pin takes that pin's private mark along. It does not if the same content has
+/// a pin already that is there for everybody, since the mark would hide that too.
+pub fn inherits_mark(state: &impl Lookup, known: Option<&Pin>) -> Result<bool, Error> {
+    let Some(pin) = known else { return Ok(true) };
+    if pin.has_open_claim() {
+        return Ok(false);
+    }
+    let mut after = None;
+    loop {
+        let ids = state.users(&pin.cid, after, Command::MAX_BATCH)?;
+        let Some(last) = ids.last() else { return Ok(true) };
+        after = Some(*last);
+        for id in ids {
+            let Some(path) = state.path_to(id)?.filter(|path| [ROOT, LINKED].contains(&path.area())) else {
+                continue;
+            };
+            if !opens_wider(state.access(&path)?.as_ref(), None) {
+                return Ok(false);
+            }
+        }
+    }
 }
 
 impl TreeEditor<'_> {
@@ -183,8 +206,13 @@ impl TreeEditor<'_> {
             new.entry.keeper = new.cid().filter(|own| check_cid(own).is_ok()).map(StoredCid);
             if let Some(StoredCid(own)) = new.keeper {
                 let mut part = pin_of_part(&whole, own, &old.name);
-                // The folder's mark says nothing about content that has a pin of its own.
-                if !self.txn.speaks(version::LASTING_MARKS)? || self.txn.pin(&own)?.is_some() {
+                let known = self.txn.pin(&own)?;
+                let keeps_mark = if self.txn.speaks(version::HIDDEN_GARBAGE)? {
+                    part.mark().is_some() && inherits_mark(&*self.txn, known.as_ref())?
+                } else {
+                    self.txn.speaks(version::LASTING_MARKS)? && known.is_none()
+                };
+                if !keeps_mark {
                     part.set_mark(None);
                 }
                 self.keep(part)?;

@@ -83,7 +83,7 @@ pub use change::{EntrySetting, ExpectedEntry, FileEvent, Op, OpBatch, TreeChange
 pub(super) use claim::mark_added;
 pub use claim::{expiries, AddedClaim, AddedRow, Claim, ClaimEnd};
 pub(super) use content::erase;
-pub use content::pin_of_part;
+pub use content::{inherits_mark, pin_of_part};
 pub(super) use departure::{end_links_of_tokens, end_links_without_token, end_offers_read_by, forget_user};
 pub use depth::fits_at;
 pub use dormant::DormantSettings;

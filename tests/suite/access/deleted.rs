@@ -4,6 +4,7 @@ use super::linking::hide_file;
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
+use serde_json::json;
 
 fn is_refused(peer: &Peer, login: &Login, cid: &str) -> bool {
     let answer = login.post_file(peer, &format!("/api/v0/block/stat?offline=true&arg={cid}"), b"");
@@ -34,6 +35,8 @@ fn its_cid_opens_nothing_until_a_collection() {
         let pinned = admin.status(peer.rest(), &format!("POST /pins/{cid}"));
         assert_eq!([read(peer.rest()), read(peer.gateway()), pinned], [403; 3]);
     }
+    let adoption = json!({ "path": ["got"], "cid": diary, "public": false });
+    assert_eq!(admin.send(peer, "POST", "/kubo/files", &adoption).status, 403);
     assert_eq!(admin.ask(peer, &format!("GET /ipfs/{common}"), "").1, "for all");
     assert_eq!(peer.does(&["cat", &will]), "to my cat");
 

@@ -237,6 +237,7 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
             admin.status(peer.gateway(), &format!("GET /ipfs/{folder}?format=tar")),
             admin.status(peer.gateway(), &format!("GET /ipfs/{folder}?format=car")),
             admin.status(peer.rest(), &format!("POST /pins/{folder}")),
+            admin.status(peer.rest(), &format!("POST /links?path=/ipfs/{folder}")),
         ]
     };
     let kubo_calls = || {
@@ -246,7 +247,7 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
             answer.text().contains(REFUSAL)
         })
     };
-    assert_eq!((all_at_once(), kubo_calls()), ([403; 6], [true; 4]));
+    assert_eq!((all_at_once(), kubo_calls()), ([403; 7], [true; 4]));
     let backup = || admin.ask(peer, &format!("GET /ipfs/{folder}?format=car&salvage=true"), "");
     let (status, saved) = backup();
     assert!(status == 200 && saved.contains("three") && !saved.contains("dear bank"), "{saved}");
@@ -262,7 +263,7 @@ fn a_file_that_has_moved_into_a_private_folder_is_not_at_its_old_address() {
         "only private files get pins"
     );
     assert_eq!([backup().0, admin.status(peer.rest(), &format!("GET /ipfs/{copied}"))], [403, 200]);
-    assert_eq!((all_at_once(), kubo_calls()), ([403; 6], [true; 4]));
+    assert_eq!((all_at_once(), kubo_calls()), ([403; 7], [true; 4]));
     assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}/sub?format=tar")), 403);
     assert_eq!([statuses("a"), statuses("letter")], [[200; 3], [403, 403, 500]]);
 }

@@ -29,6 +29,32 @@ fn a_file_that_gets_its_own_pin_keeps_the_private_mark() {
 }
 
 #[test]
+fn a_private_copy_does_not_cost_a_file_its_mark() {
+    for change in ["mv tax/b tax/sub own", "copies tax/sub 1; rm tax/b; removed --empty"] {
+        let cluster = opened();
+        let peer = &cluster.peers[0];
+        hide_file(peer);
+        peer.does(&["add", "-Q", &cluster.local("tax", &FILES)]);
+        let copy = peer.put("own/copy", "one");
+        peer.runs(&format!("private tax; {change}"));
+        let mark = || peer.json("GET", &format!("/allocations/{copy}"))["metadata"].take();
+        becomes(json!({ PUBLIC_KEY: "false" }), mark);
+    }
+}
+
+#[test]
+fn a_private_copy_of_a_removed_file_does_not_close_its_folder() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    hide_file(peer);
+    let folder = peer.does(&["add", "-Q", &cluster.local("papers", &FILES)]);
+    peer.put("own/copy", "one");
+    peer.runs("rm papers/a");
+    let admin = peer.add_user("boss", &[]);
+    assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}?format=tar")), 200);
+}
+
+#[test]
 fn a_folder_that_two_private_ones_share_is_split() {
     let cluster = opened();
     let peer = &cluster.peers[0];
