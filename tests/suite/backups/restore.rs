@@ -431,14 +431,12 @@ fn backups_of_earlier_releases_come_back() {
         let (from_folder, from_stream) = (Cluster::of(1), Cluster::of(1));
         from_folder.peers[0].does(&["backup", "--verify", text(&backup)]);
         assert!(!restored(&from_stream.peers[0], &stream[..last_member(&stream)]).status.success());
+        assert_eq!(from_stream.peers[0].does(&["pin", "ls"]), "", "{release}");
         let results =
             [from_folder.peers[0].ctl(&["restore", text(&backup)]), restored(&from_stream.peers[0], &stream)];
-        // A stream from 0.13.0 or later has already restored the pin that was complete before the cut.
-        let early = [0, usize::from(!["0.7.0", "0.11.1"].contains(&release))];
         let peers = [&from_folder.peers[0], &from_stream.peers[0]];
-        for ((peer, result), early) in peers.into_iter().zip(results).zip(early) {
-            let summary = format!("{} added, 0 changed, {early} already there, 0 rejected\n", 2 - early);
-            assert_eq!(ok(result), summary, "{release}");
+        for (peer, result) in peers.into_iter().zip(results) {
+            assert_eq!(ok(result), "2 added, 0 changed, 0 already there, 0 rejected\n", "{release}");
             assert!(ok(peer.ctl(&["cat", "film"])) == film, "{release}");
             assert_eq!(peer.does(&["cat", "note"]), "milk");
             becomes(options(&old), || options(peer));
