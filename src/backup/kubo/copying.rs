@@ -72,10 +72,10 @@ pub(super) fn take_doubtful(
     }
     let why = |pin: &KuboPin| {
         format!(
-                "it may be a private file that the cluster has deleted, and this board cannot tell: if it is yours, name \
-                 it with `ipfs pin add --recursive={} --name NAME CID`, and run this again",
-                !pin.is_direct
-            )
+            "it may be a private file that the cluster has deleted, and this board cannot tell: if it is yours, name \
+             it with `ipfs pin add --recursive={} --name NAME CID`, and run this again",
+            !pin.is_direct
+        )
     };
     let (findings, mut doubtful) = (destination.survey(None, pins)?, Vec::new());
     for (pin, finding) in std::mem::take(pins).into_iter().zip(findings) {

@@ -83,7 +83,10 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
         ));
     }
     if options.was_node.is_none() {
-        check_unambiguous(destination, &contents)?;
+        check_unambiguous(
+            Destination { presumes_ended: conditions.has_unrecorded, ..destination },
+            &contents,
+        )?;
     }
     let has_filestore = settings.as_ref().is_none_or(|settings| settings.has_filestore);
     if options.dry_run {
@@ -178,8 +181,8 @@ fn check_unambiguous(destination: Destination<'_>, contents: &KuboContents) -> O
             .find(|(pin, finding)| pin.may_be_a_peers(finding))
         {
             return Err(Failure::Usage(format!(
-                "Kubo pins {}, which this cluster keeps, or has kept, as a file or for a limited time: add --former-node=yes if \
-                 one of its boards has used this Kubo, or else --former-node=no",
+                "Kubo pins {}, which this cluster keeps, or may have kept, as a file or for a limited time: add \
+                 --former-node=yes if one of its boards has used this Kubo, or else --former-node=no",
                 pin.cid.0
             )));
         }

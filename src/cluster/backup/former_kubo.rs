@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 const USES_KUBO: &str = "uses-kubo";
 pub(super) const PINS_FILE: &str = "pins-in-kubo";
+/// Stands in for the record, for good: no later switch can tell who has made the pins of that time.
+pub(super) const UNRECORDED: &str = "unrecorded-pins-in-kubo";
 
 /// Call this at a start with Kubo.
 pub fn note_use(data: &Path) -> Result<()> {
@@ -40,8 +42,10 @@ pub fn record_if_switched(
     while let Some((key, _)) = records.next_row()? {
         keys.push(Fingerprint::of(&key));
     }
-    if lookup::exists(&data.join(shared_node::FILE))? || leftovers.exists()? {
+    let unrecorded = data.join(UNRECORDED);
+    if lookup::exists(&unrecorded)? || lookup::exists(&data.join(shared_node::FILE))? || leftovers.exists()? {
         // Another member, or this peer in a former membership, has pinned there too. A record would mislead.
+        durable::write_private(&unrecorded, b"")?;
         file.remove_durably()?;
     } else if is_marked || !keys.is_empty() {
         // An empty record still tells that none of Kubo's pins was this peer's.
@@ -70,9 +74,14 @@ mod tests {
             for name in [other, PINS_FILE] {
                 std::fs::write(data.join(name), b"").unwrap();
             }
-            note_use(data).unwrap();
-            record_if_switched(&state, data, &LeftoverList::in_folder(data), false).unwrap();
-            assert_eq!(lookup::exists(&data.join(PINS_FILE)), Ok(has_record), "{other}");
+            for switch in ["first", "second"] {
+                note_use(data).unwrap();
+                record_if_switched(&state, data, &LeftoverList::in_folder(data), false).unwrap();
+                let found = [PINS_FILE, UNRECORDED].map(|name| data.join(name).exists());
+                assert_eq!(found, [has_record, !has_record], "{other}, {switch} switch");
+                // The embedded node lacks the leftovers, so their list ends.
+                lookup::if_present(std::fs::remove_file(data.join(other))).unwrap();
+            }
         }
     }
 }

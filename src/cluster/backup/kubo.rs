@@ -23,6 +23,9 @@ pub struct ImportConditions {
     /// This board does not know what it had pinned in a former Kubo.
     #[serde(default)]
     pub lacks_record: bool,
+    /// This board has had a Kubo with pins of peers that it could not record.
+    #[serde(default)]
+    pub has_unrecorded: bool,
 }
 
 /// The body of `POST /kubo/pins`.
@@ -75,9 +78,17 @@ impl BackupService {
         self.local.catch_up().await?;
         self.local.consensus().check_version(version::KUBO_IMPORT)?;
         let stores = self.placement.stores().await.into_iter().filter(|store| store.limit > 0);
-        let record = self.former_pins();
+        let FingerprintFile(record) = self.former_pins();
+        let (has_record, has_unrecorded) = runtime::unblock(move || {
+            Ok::<_, Error>((
+                lookup::exists(&record)?,
+                lookup::exists(&record.with_file_name(former_kubo::UNRECORDED))?,
+            ))
+        })
+        .await?;
         Ok(ImportConditions {
-            lacks_record: !runtime::unblock(move || lookup::exists(&record.0)).await?,
+            lacks_record: !has_record || has_unrecorded,
+            has_unrecorded,
             is_on_board: by.viewer == Viewer::Board,
             shares_everything: self.network.may_share_everything(),
             free_bytes: stores.map(|store| store.limit.saturating_sub(store.used)).collect(),

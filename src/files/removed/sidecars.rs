@@ -27,8 +27,11 @@ pub(super) fn is_unlisted(item: &Node, search: &NameSearch) -> bool {
 }
 
 impl Files {
-    /// The sidecar that is in the same folder as an entry.
+    /// The sidecar that is in the same folder as an entry. A name with the prefix has none.
     pub(super) fn sidecar_beside(&self, entry: &Node) -> Result<Option<Node>> {
+        if entry.name.starts_with(PREFIX) {
+            return Ok(None);
+        }
         let Ok(name) = Name::new(&format!("{PREFIX}{}", entry.name)) else { return Ok(None) };
         Ok(self.tree.child(entry.folder, &name.key)?.filter(is_sidecar))
     }

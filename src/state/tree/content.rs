@@ -44,27 +44,28 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
     part
 }
 
+/// Most entries that [`inherits_mark`] looks at. It runs for each file of a split, while the log is applied.
+const SEARCHED_USERS: usize = 32;
+
 /// Whether a file that leaves its folder's pin takes that pin's private mark along. It does not if the same content has
-/// a pin already that is there for everybody, since the mark would hide that too.
+/// a pin already that is there for everybody, since the mark would hide that too. In doubt, the content stays private.
 pub fn inherits_mark(state: &impl Lookup, known: Option<&Pin>) -> Result<bool, Error> {
     let Some(pin) = known else { return Ok(true) };
     if pin.has_open_claim() {
         return Ok(false);
     }
-    let mut after = None;
-    loop {
-        let ids = state.users(&pin.cid, after, Command::MAX_BATCH)?;
-        let Some(last) = ids.last() else { return Ok(true) };
-        after = Some(*last);
-        for id in ids {
-            let Some(path) = state.path_to(id)?.filter(|path| [ROOT, LINKED].contains(&path.area())) else {
-                continue;
-            };
-            if !opens_wider(state.access(&path)?.as_ref(), None) {
-                return Ok(false);
-            }
+    if pin.private_mark().is_some() {
+        return Ok(true);
+    }
+    for id in state.users(&pin.cid, None, SEARCHED_USERS)? {
+        let Some(path) = state.path_to(id)?.filter(|path| [ROOT, LINKED].contains(&path.area())) else {
+            continue;
+        };
+        if !opens_wider(state.access(&path)?.as_ref(), None) {
+            return Ok(false);
         }
     }
+    Ok(true)
 }
 
 impl TreeEditor<'_> {

@@ -158,6 +158,21 @@ fn attributes_stay_with_their_own_file() {
 }
 
 #[test]
+fn a_merge_restores_names_that_repeat_the_prefix_of_attributes() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let paths = ["f/._", "f/._._", "f/._._-x", "f/._._._-x", "f/x", "f/._x", "f/._._x", "f/z"];
+    peer.runs("mkdir f");
+    for path in paths {
+        peer.put(path, path);
+    }
+    peer.runs("rm f; mkdir f");
+    peer.put("f/new", "new");
+    peer.runs("removed --restore f");
+    assert_eq!(paths.map(|path| peer.read(path)), paths);
+}
+
+#[test]
 fn writers_who_meet_lose_nothing() {
     let cluster = Cluster::of(2);
     let (slow, fast) = (&cluster.peers[0], &cluster.peers[1]);

@@ -161,7 +161,7 @@ fn a_board_that_leaves_its_kubo_keeps_its_files_as_files() {
     std::fs::remove_file(board.folder.join("raft/pins-in-kubo")).expect("removed");
     let later = kubo.add(b"also pinned by hand", &[]);
     kubo.ok(&["pin", "add", "--name=mine", &later]);
-    assert!(import(board, &kubo, &["--former-node=yes", "--dry-run"]).1.contains("Would leave 1 pin"));
+    assert!(import(board, &kubo, &["--former-node=yes", "--dry-run"]).1.contains("1 pin would stay"));
     board.runs("ipfs gc");
     let (code, text) = import(board, &kubo, &["--former-node=yes"]);
     let admin = board.add_user("boss", &[]);
@@ -324,4 +324,30 @@ fn a_board_that_shares_everything_counts_while_it_is_off() {
     cluster.peers[0].start(&["daemon"]);
     assert_eq!(cluster.peers[0].json("GET", "/kubo")["shares_everything"], true);
     assert_eq!(cluster.peers[0].json("GET", "/public/overview")["scope"], "all");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_board_that_had_leftovers_in_its_kubo_is_asked_before_an_import() {
+    let Some(kubo) = offline_kubo() else { return };
+    let beside = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
+    let embedded = json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } });
+    let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside.clone());
+    let board = &mut cluster.peers[0];
+    let diary = board.put("diary", "dear diary");
+    board.wait_status(&diary, "pinned", 1);
+    board.stop();
+    board.does(&["state", "cleanup", "--force"]);
+    for node in [&beside, &embedded, &beside, &embedded] {
+        board.edit(|config| config["ipfs_connector"] = node.clone());
+        board.start(&["daemon"]);
+        if node == &embedded {
+            assert!(import(board, &kubo, &[]).1.contains("add --former-node=yes"));
+            assert!(import(board, &kubo, &["--former-node=yes"])
+                .1
+                .contains(&format!("not moved: pin {diary}")));
+            assert!(!board.pinned_cids().contains(&diary));
+        }
+        board.stop();
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::public::PublicChange;
+use crate::tree::rows::Row;
 use crate::{version, LinkChange, PinRequest, RaiseVersion, RequestChange, RequestId, ShareLink};
 use libp2p::PeerId;
 use testkit::dice::Dice;
@@ -190,6 +191,41 @@ fn an_entry_is_a_claim_however_it_came_to_a_pin_with_other_claims() {
         let unpin = Command::Pin(PinChange::Remove(cid("a"))).encode();
         world.machine.apply_entry(at, &unpin).expect("the peer goes on").0.expect("accepted");
         assert_eq!(world.has("a"), stays);
+    }
+}
+
+#[test]
+fn judging_a_mark_costs_the_same_however_many_files_have_the_content() {
+    struct Counted<'t>(&'t Tree, std::cell::Cell<usize>);
+    impl Lookup for Counted<'_> {
+        fn row(&self, key: &[u8]) -> pinfold_base::Result<Option<Vec<u8>>> {
+            self.1.set(self.1.get() + 1);
+            self.0.row(key)
+        }
+        fn rows_after(&self, prefix: &[u8], key: &[u8], limit: usize) -> pinfold_base::Result<Vec<Row>> {
+            self.0.rows_after(prefix, key, limit).inspect(|rows| self.1.set(self.1.get() + rows.len()))
+        }
+    }
+    let reads = [50, 200].map(|files| {
+        let mut world = world();
+        world.apply(
+            [keep("a"), folder(20, ROOT), Op::Set(20, private())]
+                .into_iter()
+                .chain((0..files).map(|n| file(21 + n, 20, "a", "a"))),
+        );
+        let counted = Counted(&world.tree, 0.into());
+        assert_eq!(inherits_mark(&counted, record(&world, "a").as_ref()), Ok(true));
+        counted.1.get()
+    });
+    assert!(reads[0] > 0 && reads[0] == reads[1], "{reads:?}");
+}
+
+#[test]
+fn the_upgrade_that_separates_private_files_asks_for_a_review() {
+    let mut world = world();
+    for (to, asks) in [(version::SOURCE_IDENTITIES, false), (version::HIDDEN_GARBAGE, true)] {
+        world.command(Command::Version(RaiseVersion(to))).expect("accepted");
+        assert_eq!(world.tree.note(LeaderNote::Review).expect("readable").is_some(), asks, "{to}");
     }
 }
 
