@@ -342,11 +342,14 @@ fn a_board_that_had_leftovers_in_its_kubo_is_asked_before_an_import() {
         board.edit(|config| config["ipfs_connector"] = node.clone());
         board.start(&["daemon"]);
         if node == &embedded {
-            assert!(import(board, &kubo, &[]).1.contains("add --former-node=yes"));
+            let said = import(board, &kubo, &[]).1;
+            assert!(said.contains("add --former-node=yes"), "{said}");
             assert!(import(board, &kubo, &["--former-node=yes"])
                 .1
                 .contains(&format!("not moved: pin {diary}")));
             assert!(!board.pinned_cids().contains(&diary));
+            // As the guide says: an unpin that is still pending at a switch back is carried out in Kubo.
+            crate::support::files::becomes("", || board.does(&["status"]));
         }
         board.stop();
     }
