@@ -141,6 +141,10 @@ fn a_thousand_pins_move_in_from_a_busy_service_although_the_import_is_killed() {
     let curl =
         |words: &str| net.run("p3", &format!("curl -sf --fail-early --noproxy * {words}")).status.success();
     becomes(true, || curl(&format!("-X POST -K {urls}")));
+    // ipfs-cluster neither lists nor counts a pin that it completes during a listing.
+    let pinned =
+        || net.run("p3", "curl -s --noproxy * http://127.0.0.1:9097/pins?limit=1&status=pinned").stdout;
+    becomes(true, || pinned().starts_with(br#"{"count":1000,"#));
 
     let mut board = net.board("h1", "home", &json!({}));
     board.start(&["up", "--public", "marked"]);
@@ -152,7 +156,8 @@ fn a_thousand_pins_move_in_from_a_busy_service_although_the_import_is_killed() {
     let mut first = import.spawn().expect("started");
     becomes(false, || board.does(&["pin", "ls"]).is_empty());
     assert!(!first.kill().and_then(|()| first.wait()).expect("killed").success());
-    assert!(ok(import.output().expect("started")).ends_with("0 rejected\n1000 fetched\n"));
+    let said = ok(import.output().expect("started"));
+    assert!(said.ends_with("0 rejected\n1000 fetched\n"), "{said}");
     assert!(std::fs::read_to_string(net.path("throttle.log")).expect("a log").contains("\" 429 "));
     board.does(&["private"]);
     assert_eq!(board.does(&["cat", "film777"]), "film 777");
