@@ -35,7 +35,7 @@ pub struct SavedSource {
 }
 
 impl SavedSource {
-    /// What [`RestoreLookup::was_shared_again`] calls its offer.
+    /// What [`pinfold_state::tree::RestoreLookup::was_shared_again`] calls its offer.
     fn restored_id(&self) -> u64 {
         self.key.first_chunk().copied().map_or(0, u64::from_be_bytes)
     }

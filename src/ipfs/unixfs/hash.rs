@@ -184,7 +184,7 @@ pub fn cid_of(version: u8, codec: u64, data: &[u8]) -> Cid {
 /// How far a reader goes ahead to have blocks for [`which_match`]: eight of the usual size.
 pub const BATCH_BYTES: usize = 2 << 20;
 
-/// As [`matches`], for several blocks, which is faster. An unknown hash function matches nothing.
+/// As [`matches()`], for several blocks, which is faster. An unknown hash function matches nothing.
 pub fn which_match(blocks: &[(&Hash, &[u8])]) -> Vec<bool> {
     let sums = sums(&Vec::from_iter(blocks.iter().map(|(hash, data)| (hash.code(), *data))));
     // The ordinary check deals with truncated digests.
