@@ -1,5 +1,8 @@
 //! What this peer had pinned in its Kubo when it switched to the embedded node. Nothing ends those pins there, and an
-//! import must not take them for the owner's. The files are with the Raft data. All calls block.
+//! import must not take them for the owner's. All calls block.
+//!
+//! The record is with the Raft data, because it holds for one membership only: to the next cluster, all of its pins
+//! would seem to have ended. A note in the peer's folder outlasts that data, and tells that a record is missing.
 
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::{durable, lookup};
@@ -7,54 +10,139 @@ use pinfold_peer::placement::leftovers::LeftoverList;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use pinfold_tracker::{shared_node, TableReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+const HAS_USED_KUBO: &str = "has-used-kubo";
 const USES_KUBO: &str = "uses-kubo";
-pub(super) const PINS_FILE: &str = "pins-in-kubo";
+const PINS: &str = "pins-in-kubo";
 /// Stands in for the record, for good: no later switch can tell who has made the pins of that time.
-pub(super) const UNRECORDED: &str = "unrecorded-pins-in-kubo";
+const UNRECORDED: &str = "unrecorded-pins-in-kubo";
 
-/// Call this at a start with Kubo.
-pub fn note_use(data: &Path) -> Result<()> {
-    let marker = data.join(USES_KUBO);
-    if lookup::exists(&marker)? {
+/// What a board knows of the pins that peers have left in its Kubo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FormerPins {
+    /// As far as the board knows, it has never left a Kubo.
+    None,
+    Recorded,
+    Unrecorded,
+}
+
+pub struct FormerKubo {
+    home: PathBuf,
+    data: PathBuf,
+}
+
+impl FormerKubo {
+    /// `home` is the peer's folder, and `data` that of its Raft data.
+    pub fn new(home: &Path, data: &Path) -> Self {
+        FormerKubo { home: home.to_owned(), data: data.to_owned() }
+    }
+
+    pub(super) fn record(&self) -> FingerprintFile {
+        FingerprintFile(self.data.join(PINS))
+    }
+
+    pub(super) fn pins(&self) -> Result<FormerPins> {
+        Ok(if self.has_any(&[UNRECORDED])? || self.has_lost_track()? {
+            FormerPins::Unrecorded
+        } else if self.has_any(&[PINS])? {
+            FormerPins::Recorded
+        } else {
+            FormerPins::None
+        })
+    }
+
+    /// Call this at a start with Kubo.
+    pub fn note_use(&self) -> Result<()> {
+        self.note_if_lost()?;
+        create(&self.data.join(USES_KUBO))?;
+        create(&self.home.join(HAS_USED_KUBO))
+    }
+
+    /// Call this at a start with the embedded node, before the tracker runs. Releases before 0.32 did not note their
+    /// use of Kubo, so having pins but no block store counts as a switch too.
+    pub fn record_if_switched(&self, state: &Arc<dyn StateStore>, has_store: bool) -> Result<()> {
+        self.note_if_lost()?;
+        let marker = self.data.join(USES_KUBO);
+        let is_marked = lookup::exists(&marker)?;
+        if is_marked || !has_store {
+            if let Err(error) = self.write_record(state, is_marked) {
+                // The tracker is about to forget the pins that end, so a later start would record too few.
+                let _ = std::fs::rename(&marker, self.data.join(UNRECORDED));
+                return Err(error);
+            }
+        }
+        if self.knows_of_kubo()? {
+            create(&self.home.join(HAS_USED_KUBO))?;
+        }
+        if is_marked {
+            std::fs::remove_file(&marker).context(marker.display())?;
+        }
         Ok(())
-    } else {
-        durable::write_private(&marker, b"")
+    }
+
+    /// Call this once the leftovers have been listed, before the Raft data is set aside. A board that has pinned
+    /// nothing, such as a new one that joins a cluster, loses nothing with that data.
+    pub fn note_departure(&self) -> Result<()> {
+        let note = self.home.join(HAS_USED_KUBO);
+        if !self.knows_of_kubo()? {
+            return Ok(());
+        }
+        if self.has_any(&[PINS])? || self.has_other_pins()? {
+            return create(&note);
+        }
+        lookup::if_present(std::fs::remove_file(&note)).map(drop).context(note.display())
+    }
+
+    fn write_record(&self, state: &Arc<dyn StateStore>, is_marked: bool) -> Result<()> {
+        let file = self.record();
+        if self.has_other_pins()? {
+            create(&self.data.join(UNRECORDED))?;
+            return file.remove_durably();
+        }
+        let (mut keys, mut records) = (file.read()?, TableReader::new(state.clone(), Table::Local));
+        while let Some((key, _)) = records.next_row()? {
+            keys.push(Fingerprint::of(&key));
+        }
+        // An empty record still tells that none of Kubo's pins was this peer's.
+        if is_marked || !keys.is_empty() {
+            keys.sort_unstable();
+            keys.dedup();
+            file.replace(&keys)?;
+        }
+        Ok(())
+    }
+
+    /// Whether another member, or this peer in a former membership, has pinned in the Kubo too. A record would mislead.
+    fn has_other_pins(&self) -> Result<bool> {
+        Ok(self.has_any(&[UNRECORDED, shared_node::FILE])? || LeftoverList::in_folder(&self.home).exists()?)
+    }
+
+    /// Whether the Raft data is younger than this board's use of Kubo.
+    fn has_lost_track(&self) -> Result<bool> {
+        Ok(lookup::exists(&self.home.join(HAS_USED_KUBO))? && !self.knows_of_kubo()?)
+    }
+
+    fn knows_of_kubo(&self) -> Result<bool> {
+        self.has_any(&[USES_KUBO, PINS, UNRECORDED])
+    }
+
+    fn note_if_lost(&self) -> Result<()> {
+        if self.has_lost_track()? {
+            create(&self.data.join(UNRECORDED))?;
+        }
+        Ok(())
+    }
+
+    fn has_any(&self, names: &[&str]) -> Result<bool> {
+        names.iter().try_fold(false, |found, name| Ok(found || lookup::exists(&self.data.join(name))?))
     }
 }
 
-/// Call this at a start with the embedded node, before the tracker runs. Releases before 0.32 did not note their
-/// use of Kubo, so having pins but no block store counts as a switch too.
-pub fn record_if_switched(
-    state: &Arc<dyn StateStore>,
-    data: &Path,
-    leftovers: &LeftoverList,
-    has_store: bool,
-) -> Result<()> {
-    let (marker, file) = (data.join(USES_KUBO), FingerprintFile(data.join(PINS_FILE)));
-    let is_marked = lookup::exists(&marker)?;
-    if !is_marked && has_store {
-        return Ok(());
-    }
-    let (mut keys, mut records) = (file.read()?, TableReader::new(state.clone(), Table::Local));
-    while let Some((key, _)) = records.next_row()? {
-        keys.push(Fingerprint::of(&key));
-    }
-    let unrecorded = data.join(UNRECORDED);
-    if lookup::exists(&unrecorded)? || lookup::exists(&data.join(shared_node::FILE))? || leftovers.exists()? {
-        // Another member, or this peer in a former membership, has pinned there too. A record would mislead.
-        durable::write_private(&unrecorded, b"")?;
-        file.remove_durably()?;
-    } else if is_marked || !keys.is_empty() {
-        // An empty record still tells that none of Kubo's pins was this peer's.
-        keys.sort_unstable();
-        keys.dedup();
-        file.replace(&keys)?;
-    }
-    if is_marked {
-        std::fs::remove_file(&marker).context(marker.display())?;
+fn create(note: &Path) -> Result<()> {
+    if !lookup::exists(note)? {
+        durable::write_private(note, b"")?;
     }
     Ok(())
 }
@@ -64,23 +152,81 @@ mod tests {
     use super::*;
     use pinfold_state::store::memory::MemoryState;
 
-    #[test]
-    fn there_is_no_record_of_a_kubo_that_has_other_pins_of_peers() {
-        for (other, has_record) in
-            [("unrelated", true), (shared_node::FILE, false), ("leftovers.ndjson", false)]
-        {
-            let folder = tempfile::tempdir().unwrap();
-            let (data, state) = (folder.path(), Arc::new(MemoryState::new()) as Arc<dyn StateStore>);
-            for name in [other, PINS_FILE] {
-                std::fs::write(data.join(name), b"").unwrap();
+    /// What a board knows after these steps.
+    fn after(steps: &str) -> FormerPins {
+        let folder = tempfile::tempdir().unwrap();
+        let (home, data) = (folder.path(), folder.path().join("raft"));
+        let (kubo, state) =
+            (FormerKubo::new(home, &data), Arc::new(MemoryState::new()) as Arc<dyn StateStore>);
+        let (leftovers, mut has_store) = (home.join("leftovers.ndjson"), false);
+        for step in steps.split(", ") {
+            std::fs::create_dir_all(&data).unwrap();
+            match step {
+                "kubo" => kubo.note_use().unwrap(),
+                "embedded" => {
+                    kubo.record_if_switched(&state, std::mem::replace(&mut has_store, true)).unwrap()
+                }
+                "failed switch" => {
+                    std::fs::create_dir(data.join(PINS)).unwrap();
+                    kubo.record_if_switched(&state, has_store).unwrap_err();
+                    std::fs::remove_dir(data.join(PINS)).unwrap();
+                }
+                "share" => std::fs::write(data.join(shared_node::FILE), b"").unwrap(),
+                "list leftovers" => std::fs::write(&leftovers, b"").unwrap(),
+                "settle" => std::fs::remove_file(&leftovers).unwrap(),
+                "older release" => std::fs::remove_file(home.join(HAS_USED_KUBO)).unwrap(),
+                "lose data" => std::fs::remove_dir_all(&data).unwrap(),
+                "leave" => {
+                    kubo.note_departure().unwrap();
+                    std::fs::remove_dir_all(&data).unwrap();
+                }
+                other => panic!("there is no step {other}"),
             }
-            for switch in ["first", "second"] {
-                note_use(data).unwrap();
-                record_if_switched(&state, data, &LeftoverList::in_folder(data), false).unwrap();
-                let found = [PINS_FILE, UNRECORDED].map(|name| data.join(name).exists());
-                assert_eq!(found, [has_record, !has_record], "{other}, {switch} switch");
-                // The embedded node lacks the leftovers, so their list ends.
-                lookup::if_present(std::fs::remove_file(data.join(other))).unwrap();
+        }
+        let pins = kubo.pins().unwrap();
+        assert_eq!(data.join(PINS).exists(), pins == FormerPins::Recorded, "{steps}");
+        pins
+    }
+
+    #[test]
+    fn a_board_that_has_left_no_kubo_knows_of_no_pins_there() {
+        for steps in
+            ["embedded", "kubo", "embedded, list leftovers, leave, embedded", "kubo, leave, embedded"]
+        {
+            assert_eq!(after(steps), FormerPins::None, "{steps}");
+        }
+    }
+
+    #[test]
+    fn a_switch_within_one_membership_is_recorded() {
+        for steps in [
+            "kubo, embedded, embedded",
+            "embedded, kubo, embedded, kubo, embedded",
+            "kubo, leave, kubo, embedded",
+        ] {
+            assert_eq!(after(steps), FormerPins::Recorded, "{steps}");
+        }
+    }
+
+    #[test]
+    fn there_is_never_again_a_record_of_a_kubo_that_has_other_pins_of_peers() {
+        for steps in [
+            "kubo, share, embedded",
+            "kubo, share, leave",
+            "kubo, embedded, kubo, share, embedded",
+            "kubo, list leftovers, leave, kubo, embedded, settle",
+            "kubo, list leftovers, leave, kubo, settle",
+            "embedded, kubo, list leftovers, leave, embedded, settle",
+            "kubo, embedded, leave",
+            "kubo, embedded, kubo, leave",
+            "kubo, embedded, lose data",
+            "kubo, lose data",
+            "kubo, failed switch",
+            "kubo, embedded, older release, leave",
+            "kubo, embedded, older release, embedded, lose data",
+        ] {
+            for then in ["embedded", "kubo, embedded", "leave, embedded", "kubo, leave, kubo, embedded"] {
+                assert_eq!(after(&format!("{steps}, {then}")), FormerPins::Unrecorded, "{steps}, {then}");
             }
         }
     }

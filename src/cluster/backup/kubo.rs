@@ -1,16 +1,17 @@
 //! Tells `pin import --from-kubo` and `doctor` what the cluster has of a Kubo's content. See decision 63.
 
-use super::{former_kubo, BackupService, MAX_BLOCKS};
+use super::former_kubo::{FormerKubo, FormerPins};
+use super::{BackupService, MAX_BLOCKS};
 use cid::Cid;
 use pinfold_base::advice::here;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{PinMode, FOLLOW_KEY};
-use pinfold_base::{lookup, Error, Kind, Result};
+use pinfold_base::{durable, Error, Kind, Result};
 pub use pinfold_peer::placement::holdings::{CopyCheck, Holding};
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID};
 use pinfold_state::version;
-use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
+use pinfold_tracker::fingerprints::Fingerprint;
 use serde::{Deserialize, Serialize};
 
 /// The answer to `GET /kubo`.
@@ -69,8 +70,9 @@ pub struct PinFinding {
 }
 
 impl BackupService {
-    fn former_pins(&self) -> FingerprintFile {
-        FingerprintFile(self.local.settings.drained_file.with_file_name(former_kubo::PINS_FILE))
+    fn former_kubo(&self) -> FormerKubo {
+        let settings = &self.local.settings;
+        FormerKubo::new(settings.folder.path(), durable::folder_of(&settings.drained_file))
     }
 
     #[boxed]
@@ -78,17 +80,11 @@ impl BackupService {
         self.local.catch_up().await?;
         self.local.consensus().check_version(version::KUBO_IMPORT)?;
         let stores = self.placement.stores().await.into_iter().filter(|store| store.limit > 0);
-        let FingerprintFile(record) = self.former_pins();
-        let (has_record, has_unrecorded) = runtime::unblock(move || {
-            Ok::<_, Error>((
-                lookup::exists(&record)?,
-                lookup::exists(&record.with_file_name(former_kubo::UNRECORDED))?,
-            ))
-        })
-        .await?;
+        let kubo = self.former_kubo();
+        let former = runtime::unblock(move || kubo.pins()).await?;
         Ok(ImportConditions {
-            lacks_record: !has_record || has_unrecorded,
-            has_unrecorded,
+            lacks_record: former != FormerPins::Recorded,
+            has_unrecorded: former == FormerPins::Unrecorded,
             is_on_board: by.viewer == Viewer::Board,
             shares_everything: self.network.may_share_everything(),
             free_bytes: stores.map(|store| store.limit.saturating_sub(store.used)).collect(),
@@ -122,7 +118,7 @@ impl BackupService {
                 )))
             })?,
         };
-        let former = self.former_pins();
+        let former = self.former_kubo().record();
         let (files, local, network) =
             (self.files.view(by).adopting(), self.local.clone(), self.network.clone());
         let finding = move |(((cid, is_direct), copies), was_ours): (((Cid, bool), Holding), bool)| {

@@ -2,7 +2,7 @@
 
 use pinfold_base::error::Result;
 use pinfold_base::lookup;
-use pinfold_cluster::backup::former_kubo;
+use pinfold_cluster::backup::former_kubo::FormerKubo;
 use pinfold_cluster::{ClusterSettings, Informer, MetricSource};
 use pinfold_config::{self as config, Config, ContentKeys, Identity, IpfsSection, PeerFolder};
 use pinfold_ipfs::embedded::EmbeddedConfig;
@@ -137,12 +137,10 @@ pub(super) async fn note_kind_of_node(config: &Config, folder: &PeerFolder, stat
             home: folder.path().to_owned(),
         }),
     };
-    let leftovers = pinfold_cluster::LeftoverList::in_folder(folder.path());
+    let kubo = FormerKubo::new(folder.path(), &data);
     let noted = pinfold_base::runtime::unblock(move || match store {
-        Some(store) => {
-            former_kubo::record_if_switched(&state, &data, &leftovers, lookup::exists(&store.note())?)
-        }
-        None => former_kubo::note_use(&data),
+        Some(store) => kubo.record_if_switched(&state, lookup::exists(&store.note())?),
+        None => kubo.note_use(),
     });
     if let Err(error) = noted.await {
         log::warn!(target: "service", "an import from this peer's Kubo may bring back pins that have ended: {error}");

@@ -7,6 +7,7 @@ use super::offline::replayed;
 use pinfold_base::durable;
 use pinfold_base::error::{Error, Result};
 use pinfold_cluster::accounts::VAULT_FILE;
+use pinfold_cluster::backup::former_kubo::FormerKubo;
 use pinfold_cluster::{FormerCluster, LeftoverList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
@@ -16,12 +17,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// For a peer that has just stopped. Blocks.
-pub(super) fn record(folder: &PeerFolder, state: &Arc<dyn StateStore>, status: &RaftStatus) {
+pub(super) fn record(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, status: &RaftStatus) {
     let covered_by = status.superseded.filter(|notice| notice.covered).map(|notice| notice.into);
     // A superseded board may have lacked the majority needed to apply the end of its log.
     let last = status.superseded.is_none().then(|| state.applied());
     let former = FormerCluster { cluster_id: status.cluster_id, raft_id: status.raft_id, last, covered_by };
-    if let Err(error) = LeftoverList::in_folder(folder.path()).record(state, former) {
+    if let Err(error) = list(folder, data, state, former) {
         log::warn!(target: "service", "cannot record what this peer has pinned, so that stays pinned in IPFS: {error}");
     }
 }
@@ -45,11 +46,16 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
             last: (!is_sole_voter).then(|| state.applied()),
             covered_by: None,
         };
-        LeftoverList::in_folder(folder.path()).record(&state, former)
+        list(folder, data, &state, former)
     };
     if let Err(error) = record() {
         log::debug!(target: "service", "cannot record what this peer has pinned: {error}");
     }
+}
+
+fn list(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, former: FormerCluster) -> Result<()> {
+    LeftoverList::in_folder(folder.path()).record(state, former)?;
+    FormerKubo::new(folder.path(), data).note_departure()
 }
 
 /// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.

@@ -753,7 +753,7 @@ impl RunningPeer {
             if let Err(error) = &exported {
                 log::warn!(target: "service", "the pin list is kept only in the data that is moved aside: {error}");
             }
-            leftovers::record(&folder, &state, &status);
+            leftovers::record(&folder, &data, &state, &status);
             leftovers::keep_vault(&folder, &data);
             rotate::rotate(&data, keep.max(exported.is_err().into())).map(drop)
         })

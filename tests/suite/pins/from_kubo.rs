@@ -354,3 +354,37 @@ fn a_board_that_had_leftovers_in_its_kubo_is_asked_before_an_import() {
         board.stop();
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_board_that_has_lost_its_record_with_its_membership_is_asked_before_an_import() {
+    let Some(kubo) = offline_kubo() else { return };
+    let beside = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
+    let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside.clone());
+    let board = &mut cluster.peers[0];
+    // Leaving a cluster in which it has pinned nothing costs a board no record.
+    board.stop();
+    board.does(&["state", "cleanup", "--force"]);
+    board.start(&["daemon"]);
+    let diary = board.put("diary", "dear diary");
+    board.wait_status(&diary, "pinned", 1);
+    board.stop();
+    board.edit(|config| {
+        config["ipfs_connector"] = json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } })
+    });
+    board.start(&["daemon"]);
+    board.runs("rm diary; removed --empty");
+    becomes(false, || board.pinned_cids().contains(&diary));
+    assert!(import_all(board, &kubo, &["--former-node=yes"]).contains("Not pinned again: 1 pin"));
+
+    board.stop();
+    board.does(&["state", "cleanup", "--force"]);
+    board.start(&["daemon"]);
+    let said = import(board, &kubo, &[]).1;
+    assert!(said.contains("add --former-node=yes"), "{said}");
+    let (code, said) = import(board, &kubo, &["--former-node=yes"]);
+    assert!(code == 1 && said.contains(&format!("not moved: pin {diary}")), "{said}");
+    assert!(!board.pinned_cids().contains(&diary));
+    import_all(board, &kubo, &["--former-node=no"]);
+    assert!(board.pinned_cids().contains(&diary));
+}
