@@ -27,7 +27,7 @@ use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::{percent, raw};
 use pinfold_base::runtime::boxed;
-use pinfold_files::{Files, PictureOwner};
+use pinfold_files::{Files, PictureOwner, ReadExtent};
 use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use pinfold_ipfs::Ipfs;
@@ -229,25 +229,21 @@ impl GatewayRequest<'_> {
 }
 
 impl ResolvedContent<'_> {
-    async fn check_rights(&self, cid: Cid) -> Result<()> {
+    async fn check_read(&self, from: Cid, found: Cid, extent: ReadExtent) -> Result<()> {
         if self.is_guarded {
-            self.files.check_found(cid).await?;
+            self.files.check_read(from, found, extent).await?;
         }
         Ok(())
     }
 
+    /// The path has been checked before the format was chosen.
     async fn check_archive(&self) -> Result<()> {
-        if self.is_guarded {
-            self.files.check_linked(self.found.cid, true).await?;
-        }
-        Ok(())
+        self.check_read(self.found.cid, self.found.cid, ReadExtent::Archive { asks_boards: true }).await
     }
 
     async fn answer(&self) -> Result<Response, GatewayError> {
         let (request, found) = (self.request, &self.found);
-        if found.cid != request.path.root {
-            self.check_rights(found.cid).await?;
-        }
+        self.check_read(request.path.root, found.cid, ReadExtent::Entry).await?;
         if !found.rest.is_empty() {
             let path = request.path.to_string();
             let inside: String = found.rest.iter().map(|name| format!("/{}", name.to_str_lossy())).collect();
@@ -314,7 +310,7 @@ impl ResolvedContent<'_> {
         }
         match unixfs::child(&*self.blocks, &cid, node, b"index.html".into()).await {
             Ok(index) => {
-                self.check_rights(index).await?;
+                self.check_read(self.found.cid, index, ReadExtent::Entry).await?;
                 let node = Node::load(&*self.blocks, &index).await?;
                 self.file(index, node, &format!("\"{cid}\""), Some("index.html".into())).await
             }

@@ -32,6 +32,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::input::raw;
 use pinfold_base::types::json;
+use pinfold_files::ReadExtent;
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -105,12 +106,9 @@ impl Rest {
             let (has_path, is_archive) = (!target.path.names.is_empty(), wants_whole_archive(call)?);
             if (has_path || is_archive) && files.guards_below(&target.root).await? {
                 let found = unixfs::resolve(&*blocks, &target.path).await?;
-                if has_path {
-                    files.check_found(found).await?;
-                }
-                if is_archive {
-                    files.check_linked(found, true).await?;
-                }
+                let extent =
+                    if is_archive { ReadExtent::Archive { asks_boards: true } } else { ReadExtent::Entry };
+                files.check_read(target.root, found, extent).await?;
             }
             self.content_at(call, blocks, &target.path).await
         };

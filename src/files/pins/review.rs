@@ -1,7 +1,6 @@
 //! The leader makes pins match what their entries need: their numbers of copies, and no content that was
 //! deleted for good.
 
-use crate::rights::access::is_common;
 use crate::Files;
 use cid::Cid;
 use futures::TryStreamExt as _;
@@ -9,7 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    deleted_files, Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors,
+    deleted_files, is_common, Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors,
     RestoreLookup as _, StoredCid, Viewer, DISCARDED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};

@@ -1,14 +1,13 @@
 //! Takes private files out of the pin of a common folder, which others must be able to back up whole. They get
 //! pins of their own on the same holders, and the next review prunes the folder's.
 
-use crate::rights::access::is_common;
 use crate::Files;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    content_fingerprint, inherits_mark, pin_of_part, EntryId, Lookup as _, NodePath, Op, OpBatch, StoredCid,
-    REMOVED, ROOT,
+    content_fingerprint, inherits_mark, is_common, pin_of_part, EntryId, Lookup as _, NodePath, Op, OpBatch,
+    StoredCid, REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use std::collections::HashSet;

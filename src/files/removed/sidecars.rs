@@ -20,6 +20,11 @@ pub(crate) fn is_sidecar(node: &Node) -> bool {
     !node.is_folder() && node.name.starts_with(PREFIX)
 }
 
+/// A name with the prefix has no sidecar.
+fn may_have_sidecar(name: &str) -> bool {
+    !name.starts_with(PREFIX)
+}
+
 /// Whether a search of Removed leaves out a sidecar. Any file can be renamed to look like one, so an item that was ever
 /// moved before its removal is listed, and so is what an append-only token has removed.
 pub(super) fn is_unlisted(item: &Node, search: &NameSearch) -> bool {
@@ -27,9 +32,9 @@ pub(super) fn is_unlisted(item: &Node, search: &NameSearch) -> bool {
 }
 
 impl Files {
-    /// The sidecar that is in the same folder as an entry. A name with the prefix has none.
+    /// The sidecar that is in the same folder as an entry.
     pub(super) fn sidecar_beside(&self, entry: &Node) -> Result<Option<Node>> {
-        if entry.name.starts_with(PREFIX) {
+        if !may_have_sidecar(&entry.name) {
             return Ok(None);
         }
         let Ok(name) = Name::new(&format!("{PREFIX}{}", entry.name)) else { return Ok(None) };
@@ -39,7 +44,7 @@ impl Files {
     /// Whether a node is a sidecar that goes with its file, or has gone with it.
     pub(super) fn follows_its_file(&self, node: &Node) -> Result<bool> {
         let Some(name) =
-            node.name.strip_prefix(PREFIX).filter(|name| is_sidecar(node) && !name.starts_with(PREFIX))
+            node.name.strip_prefix(PREFIX).filter(|name| is_sidecar(node) && may_have_sidecar(name))
         else {
             return Ok(false);
         };

@@ -15,8 +15,8 @@ use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
-    opens_wider, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath,
-    RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
+    Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, RestoreLookup as _, Viewer,
+    DERIVED_IDS, REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use ring::digest::{digest, SHA256};
@@ -37,11 +37,6 @@ const MAX_HOMES: usize = 64;
 fn home_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
     (0..MAX_HOMES)
         .map(move |n| if n == 0 { derived_id("home", user) } else { derived_id(&format!("home {n}"), user) })
-}
-
-/// Whether everybody may read what has these permissions.
-pub(crate) fn is_common(access: Option<&FolderAccess>) -> bool {
-    !opens_wider(access, None)
 }
 
 /// Describes a path for the audit log. Paths in restricted folders are hidden, since every admin reads the

@@ -1,6 +1,5 @@
 //! Shortens the list of [hidden garbage](hidden_garbage) after each collection on this board.
 
-use super::access::is_common;
 use crate::{FileService, Files};
 use async_trait::async_trait;
 use cid::Cid;
@@ -9,7 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::principal::Principal;
-use pinfold_state::tree::{hidden_garbage, Node, Op, OpBatch, StoredCid, ROOT};
+use pinfold_state::tree::{hidden_garbage, is_common, Node, Op, OpBatch, StoredCid, ROOT};
 use pinfold_state::Command;
 use std::sync::Arc;
 

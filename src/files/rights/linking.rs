@@ -32,6 +32,15 @@ const MAX_WAITING: usize = 200_000;
 /// Private CIDs that are linked to. The caller may still have the same content elsewhere.
 pub(super) type Suspects = HashSet<Hash>;
 
+/// How much of a DAG a request reads.
+#[derive(Clone, Copy)]
+pub enum ReadExtent {
+    /// A file, or the list of a folder.
+    Entry,
+    /// Everything below it too. With `asks_boards`, the blocks of other boards count.
+    Archive { asks_boards: bool },
+}
+
 /// Visits the files and folders in DAGs, as far as their blocks are there, but not the chunks of files.
 struct EntryWalk<'b> {
     blocks: &'b dyn BlockGetter,
@@ -127,7 +136,7 @@ impl Files {
     /// Refuses an archive of a DAG that has a private file or folder in it, or a new claim on one. With
     /// `asks_boards`, the blocks of other boards are read too.
     #[boxed]
-    pub async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
+    pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
         if self.has_unpinned(&root) || !self.guards_below(&root).await? {
             return Ok(());
         }
@@ -156,7 +165,7 @@ impl Files {
         self.service.local.ipfs().block_reader(false)
     }
 
-    /// Whether what a path below this CID leads to needs [`Files::check_found`]. A folder's CID, and even its pin,
+    /// Whether what a path below this CID leads to needs [`Files::check_read`]. A folder's CID, and even its pin,
     /// outlast the move of a file into a private folder.
     #[boxed]
     pub async fn guards_below(&self, root: &Cid) -> Result<bool> {
@@ -184,9 +193,21 @@ impl Files {
         Ok(sees_folder || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?)
     }
 
-    /// Refuses a private file or folder that a path has led to.
+    /// Refuses to read what a path from `root` has led to, if that is private or, for an archive, contains something
+    /// private. The root itself has been checked with the request.
     #[boxed]
-    pub async fn check_found(&self, found: Cid) -> Result<()> {
+    pub async fn check_read(&self, root: Cid, found: Cid, extent: ReadExtent) -> Result<()> {
+        if found != root {
+            self.check_found(found).await?;
+        }
+        match extent {
+            ReadExtent::Entry => Ok(()),
+            ReadExtent::Archive { asks_boards } => self.check_linked(found, asks_boards).await,
+        }
+    }
+
+    #[boxed]
+    async fn check_found(&self, found: Cid) -> Result<()> {
         let files = self.clone();
         let (suspects, _) = runtime::unblock(move || files.sort_links(vec![found])).await?;
         self.check_suspects(suspects).await?;

@@ -6,7 +6,7 @@
 
 use super::apply::{refuse, TreeEditor};
 use super::{
-    opens_wider, rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
+    is_common, rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
     RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
@@ -61,7 +61,7 @@ pub fn inherits_mark(state: &impl Lookup, known: Option<&Pin>) -> Result<bool, E
         let Some(path) = state.path_to(id)?.filter(|path| [ROOT, LINKED].contains(&path.area())) else {
             continue;
         };
-        if !opens_wider(state.access(&path)?.as_ref(), None) {
+        if is_common(state.access(&path)?.as_ref()) {
             return Ok(false);
         }
     }

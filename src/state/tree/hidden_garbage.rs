@@ -4,7 +4,7 @@
 //! next collection.
 
 use super::apply::TreeEditor;
-use super::{opens_wider, rows, EntryId, Lookup, NodePath, LINKED, REMOVED, ROOT};
+use super::{is_common, rows, EntryId, Lookup, NodePath, LINKED, REMOVED, ROOT};
 use crate::codec::check_cid;
 use crate::version;
 use cid::{Cid, Hash};
@@ -57,7 +57,7 @@ impl TreeEditor<'_> {
         if [ROOT, REMOVED, LINKED].contains(&path.area())
             && path.remnant().is_none()
             && self.txn.speaks(version::HIDDEN_GARBAGE)?
-            && opens_wider(self.txn.access(path)?.as_ref(), None)
+            && !is_common(self.txn.access(path)?.as_ref())
         {
             self.txn.replace(discard_key(path.node.id), Some(Vec::new()))?;
         }

@@ -98,7 +98,7 @@ pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
 pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
-pub use readers::{narrowed, opens_wider, returning_access};
+pub use readers::{is_common, narrowed, opens_wider, returning_access};
 pub use restore::{
     content_fingerprint, RestoreClaim, RestoreId, RestoreLookup, RestoreStep, UnfinishedRestore,
     FIRST_IMPORT_ID, MAX_HIDDEN,

@@ -19,6 +19,11 @@ pub fn opens_wider(from: Option<&FolderAccess>, to: Option<&FolderAccess>) -> bo
     viewers.any(|viewer| viewer.sees(to) && !viewer.sees(from))
 }
 
+/// Whether everybody may read what has these permissions.
+pub fn is_common(access: Option<&FolderAccess>) -> bool {
+    !opens_wider(access, None)
+}
+
 /// Most removed folders that are followed to the live one that they came from.
 const MAX_ORIGINS: usize = 256;
 

@@ -47,7 +47,7 @@ use call::{Form, NodeCall};
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
 use pinfold_cluster::Cluster;
-use pinfold_files::Files;
+use pinfold_files::{Files, ReadExtent};
 use pinfold_ipfs::embedded::EmbeddedNode;
 use pinfold_ipfs::Ipfs;
 use reply::Reply;
@@ -83,20 +83,21 @@ impl Node {
             CommandAction::Refs => call.flag("recursive", false),
             action => matches!(action, CommandAction::Get | CommandAction::DagExport),
         };
+        let extent =
+            if reads_all { ReadExtent::Archive { asks_boards: !call.offline } } else { ReadExtent::Entry };
         for text in call.args.iter().take(call.command.does.content_paths()) {
             // The command refuses what this cannot parse, or takes it for a path in the tree.
             let Ok(path) = path::Path::parse(text) else { continue };
-            let (mut found, has_path) = (path.root, !path.segments.is_empty());
-            if !(has_path || reads_all) || !self.tree.guards_below(&path.root).await? {
+            let (root, has_path) = (path.root, !path.segments.is_empty());
+            if !(has_path || reads_all) || !self.tree.guards_below(&root).await? {
                 continue;
             }
-            if has_path {
-                found = path::follow(&*self.embedded()?.reader(call.offline), path).await?.cid;
-                self.tree.check_found(found).await?;
-            }
-            if reads_all {
-                self.tree.check_linked(found, !call.offline).await?;
-            }
+            let found = if has_path {
+                path::follow(&*self.embedded()?.reader(call.offline), path).await?.cid
+            } else {
+                root
+            };
+            self.tree.check_read(root, found, extent).await?;
         }
         Ok(())
     }
