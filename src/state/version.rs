@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 28;
+pub const SPOKEN: u16 = 29;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -119,9 +119,13 @@ pub const SOURCE_IDENTITIES: u16 = 27;
 /// a file that leaves its folder's pin keeps the private mark although a hidden pin has the same content.
 pub const HIDDEN_GARBAGE: u16 = 28;
 
+/// From this version on, a file that leaves its folder's pin keeps the private mark although a plain pin, a request or
+/// a share link has the same content.
+pub const SPLIT_MARKS: u16 = 29;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 28] = [
+const RELEASES: [((u64, u64), u16); 29] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -150,6 +154,7 @@ const RELEASES: [((u64, u64), u16); 28] = [
     ((0, 31), ENDING_LINKS),
     ((0, 32), SOURCE_IDENTITIES),
     ((0, 33), HIDDEN_GARBAGE),
+    ((0, 34), SPLIT_MARKS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -309,8 +314,9 @@ mod tests {
             ("0.31.0", 26),
             ("0.32.0", 27),
             ("0.33.0", 28),
-            ("0.99.0+git", 28),
-            ("7.0.0", 28),
+            ("0.34.0", 29),
+            ("0.99.0+git", 29),
+            ("7.0.0", 29),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

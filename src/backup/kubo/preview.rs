@@ -102,7 +102,7 @@ impl Estimate {
         }
         lines.extend((self.doubtful > 0).then(|| {
             format!(
-                "Of those, {} would stay in Kubo: a pin without a name may be a deleted private file.",
+                "{} would stay in Kubo: a pin without a name may be a deleted private file.",
                 counted(self.doubtful, "pin")
             )
         }));

@@ -7,7 +7,9 @@
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::{durable, lookup};
 use pinfold_peer::placement::leftovers::LeftoverList;
-use pinfold_state::store::{StateStore, Table};
+use pinfold_state::store::{rotate, StateStore, Table};
+use pinfold_state::tree::{Lookup as _, Tree};
+use pinfold_state::version;
 use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use pinfold_tracker::{shared_node, TableReader};
 use std::path::{Path, PathBuf};
@@ -15,6 +17,8 @@ use std::sync::Arc;
 
 const HAS_USED_KUBO: &str = "has-used-kubo";
 const USES_KUBO: &str = "uses-kubo";
+/// The present Kubo had pins when this peer joined. They may be from an earlier installation on this board.
+const OLDER_PINS: &str = "older-pins-in-kubo";
 const PINS: &str = "pins-in-kubo";
 /// Stands in for the record, for good: no later switch can tell who has made the pins of that time.
 const UNRECORDED: &str = "unrecorded-pins-in-kubo";
@@ -60,13 +64,18 @@ impl FormerKubo {
         create(&self.home.join(HAS_USED_KUBO))
     }
 
-    /// Call this at a start with the embedded node, before the tracker runs. Releases before 0.32 did not note their
-    /// use of Kubo, so having pins but no block store counts as a switch too.
+    /// Call this before joining a cluster beside a Kubo that has pins.
+    pub fn note_older_pins(&self) -> Result<()> {
+        create(&self.data.join(OLDER_PINS))
+    }
+
+    /// Call this at a start with the embedded node, before the tracker runs.
     pub fn record_if_switched(&self, state: &Arc<dyn StateStore>, has_store: bool) -> Result<()> {
         self.note_if_lost()?;
         let marker = self.data.join(USES_KUBO);
         let is_marked = lookup::exists(&marker)?;
-        if is_marked || !has_store {
+        // Releases before 0.32 did not note their use of Kubo. With later ones, a missing store is a lost disk.
+        if is_marked || !has_store && !Tree(state.clone()).speaks(version::SOURCE_IDENTITIES)? {
             if let Err(error) = self.write_record(state, is_marked) {
                 // The tracker is about to forget the pins that end, so a later start would record too few.
                 let _ = std::fs::rename(&marker, self.data.join(UNRECORDED));
@@ -116,11 +125,22 @@ impl FormerKubo {
 
     /// Whether another member, or this peer in a former membership, has pinned in the Kubo too. A record would mislead.
     fn has_other_pins(&self) -> Result<bool> {
-        Ok(self.has_any(&[UNRECORDED, shared_node::FILE])? || LeftoverList::in_folder(&self.home).exists()?)
+        Ok(self.has_any(&[UNRECORDED, OLDER_PINS, shared_node::FILE])?
+            || LeftoverList::in_folder(&self.home).exists()?)
     }
 
     /// Whether the Raft data is younger than this board's use of Kubo.
     fn has_lost_track(&self) -> Result<bool> {
+        // Releases before 0.34 wrote no note, so only the data that they have set aside can tell.
+        for number in 0.. {
+            let old = rotate::old_name(&self.data, number);
+            if !lookup::exists(&old)? {
+                break;
+            }
+            if FormerKubo::new(&self.home, &old).has_any(&[PINS, UNRECORDED])? {
+                return Ok(true);
+            }
+        }
         Ok(lookup::exists(&self.home.join(HAS_USED_KUBO))? && !self.knows_of_kubo()?)
     }
 
@@ -175,6 +195,8 @@ mod tests {
                 "list leftovers" => std::fs::write(&leftovers, b"").unwrap(),
                 "settle" => std::fs::remove_file(&leftovers).unwrap(),
                 "older release" => std::fs::remove_file(home.join(HAS_USED_KUBO)).unwrap(),
+                "join beside pins" => kubo.note_older_pins().unwrap(),
+                "set aside" => drop(rotate::rotate(&data, 6).unwrap()),
                 "lose data" => std::fs::remove_dir_all(&data).unwrap(),
                 "leave" => {
                     kubo.note_departure().unwrap();
@@ -190,9 +212,13 @@ mod tests {
 
     #[test]
     fn a_board_that_has_left_no_kubo_knows_of_no_pins_there() {
-        for steps in
-            ["embedded", "kubo", "embedded, list leftovers, leave, embedded", "kubo, leave, embedded"]
-        {
+        for steps in [
+            "embedded",
+            "kubo",
+            "embedded, list leftovers, leave, embedded",
+            "kubo, leave, embedded",
+            "kubo, join beside pins",
+        ] {
             assert_eq!(after(steps), FormerPins::None, "{steps}");
         }
     }
@@ -222,6 +248,8 @@ mod tests {
             "kubo, embedded, lose data",
             "kubo, lose data",
             "kubo, failed switch",
+            "kubo, join beside pins",
+            "kubo, embedded, older release, set aside, set aside",
             "kubo, embedded, older release, leave",
             "kubo, embedded, older release, embedded, lose data",
         ] {

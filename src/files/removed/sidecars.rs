@@ -54,7 +54,7 @@ impl Files {
 
     /// The sidecar that was removed with an entry.
     pub(super) fn sidecar_of(&self, removed: &Node) -> Result<Option<Node>> {
-        if removed.folder != REMOVED {
+        if removed.folder != REMOVED || !may_have_sidecar(&removed.name) {
             return self.sidecar_beside(removed);
         }
         let Some(from) = removed.origin.as_deref().filter(|from| !from.replaced) else { return Ok(None) };

@@ -14,7 +14,7 @@ use pinfold_state::tree::{
     deleted_files, Lookup as _, NodePath, RestoreLookup as _, StoredCid, Tree, Viewer, DISCARDED, LINKED,
     REMOVED, ROOT,
 };
-use pinfold_state::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader, PinType};
+use pinfold_state::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinMode, PinReader, PinType};
 
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
@@ -69,9 +69,10 @@ pub fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
     }
 }
 
-/// Whether a private mark on a new claim would hide what the cluster shares already.
+/// Whether a private mark on a new claim would hide what the cluster shares already. A direct pin shares only the
+/// first block, and the new claim would make it recursive.
 pub fn is_shared_already(pin: &Pin, tree: &Tree) -> bool {
-    pin.has_open_claim() || is_public(pin, PublicScope::All, tree)
+    pin.mode == PinMode::Recursive && (pin.has_open_claim() || is_public(pin, PublicScope::All, tree))
 }
 
 /// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed. Mirrors have no say.

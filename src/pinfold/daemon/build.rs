@@ -1,8 +1,6 @@
 //! Converts the typed configuration into the settings of each crate.
 
 use pinfold_base::error::Result;
-use pinfold_base::lookup;
-use pinfold_cluster::backup::former_kubo::FormerKubo;
 use pinfold_cluster::{ClusterSettings, Informer, MetricSource};
 use pinfold_config::{self as config, Config, ContentKeys, Identity, IpfsSection, PeerFolder};
 use pinfold_ipfs::embedded::EmbeddedConfig;
@@ -13,7 +11,6 @@ use pinfold_ipfs::unixfs::ImportSettings;
 use pinfold_ipfs::Ipfs;
 use pinfold_net::{HostConfig, HostKeys};
 use pinfold_raft::ConsensusConfig;
-use pinfold_state::store::StateStore;
 use std::sync::Arc;
 
 pub(super) fn host(config: &Config, identity: &Identity, keys: HostKeys) -> HostConfig {
@@ -123,27 +120,6 @@ fn import_settings(section: &config::EmbeddedSection) -> ImportSettings {
     match section.import_profile {
         config::ImportProfile::V0 => ImportSettings::default(),
         config::ImportProfile::V1 => ImportSettings::v1_2025(),
-    }
-}
-
-/// Notices a switch from Kubo to the embedded node. A failure is only logged: a full disk must not prevent a start.
-pub(super) async fn note_kind_of_node(config: &Config, folder: &PeerFolder, state: &Arc<dyn StateStore>) {
-    let (data, state) = (config.resolve(folder, &config.consensus.data_folder), state.clone());
-    let store = match &config.ipfs {
-        _ if config.consensus.witness => return,
-        IpfsSection::Http(_) => None,
-        IpfsSection::Embedded(section) => Some(StoreLocation {
-            blocks: config.resolve(folder, &section.data_folder),
-            home: folder.path().to_owned(),
-        }),
-    };
-    let kubo = FormerKubo::new(folder.path(), &data);
-    let noted = pinfold_base::runtime::unblock(move || match store {
-        Some(store) => kubo.record_if_switched(&state, lookup::exists(&store.note())?),
-        None => kubo.note_use(),
-    });
-    if let Err(error) = noted.await {
-        log::warn!(target: "service", "an import from this peer's Kubo may bring back pins that have ended: {error}");
     }
 }
 

@@ -19,6 +19,7 @@ mod invite;
 mod invited_page;
 mod joining;
 mod keys;
+mod kubo_notes;
 mod leftovers;
 pub(crate) mod legacy;
 mod mounts;

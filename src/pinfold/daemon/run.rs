@@ -10,9 +10,9 @@ use super::formation::{delete_dissolved, FormationWatch, MergeHistory, Surveyor}
 use super::restart::{restart, RecoveryOrder};
 use super::signals::StopSignals;
 use super::{
-    build, certificates, fresh, intents, keys, leftovers, legacy, mounts, name, nearby, notify, opening,
-    print_line, process, reconnect, scrub, watchdog, witness, witness_handover, DaemonOptions, RunMode,
-    STOP_LIMIT,
+    build, certificates, fresh, intents, keys, kubo_notes, leftovers, legacy, mounts, name, nearby, notify,
+    opening, print_line, process, reconnect, scrub, watchdog, witness, witness_handover, DaemonOptions,
+    RunMode, STOP_LIMIT,
 };
 use crate::compat::upgrade::{self, UpgradeOutcome};
 use libp2p::multiaddr::Protocol;
@@ -293,7 +293,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         around.clone(),
     );
     known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
-    build::note_kind_of_node(&config, &folder, &state).await;
+    kubo_notes::note_kind_of_node(&config, &folder, &state).await;
     let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
     ipfs.set_wanted_content(Arc::new(NotYetKnown));
     if state.applied().index == 0 && log_end.index == 0 {
@@ -320,6 +320,9 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     name::settle(&mut config, &folder, name)?;
     prepared.entered(&folder)?;
     let joined = matches!(begin, StartMode::Join { .. });
+    if joined {
+        kubo_notes::note_older_pins(&config, &folder, &*ipfs).await;
+    }
     let rpc_transport = RpcTransport::new(rpc.clone());
     let consensus = Consensus::start(
         build::consensus(&config, &identity),

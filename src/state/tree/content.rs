@@ -47,18 +47,20 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
 /// Most entries that [`inherits_mark`] looks at. It runs for each file of a split, while the log is applied.
 const SEARCHED_USERS: usize = 32;
 
-/// Whether a file that leaves its folder's pin takes that pin's private mark along. It does not if the same content has
-/// a pin already that is there for everybody, since the mark would hide that too. In doubt, the content stays private.
+/// Whether a file that leaves its folder's pin takes that pin's private mark along. It does not if a common folder has
+/// the same content, since the mark would hide that too. In doubt, the content stays private.
 pub fn inherits_mark(state: &impl Lookup, known: Option<&Pin>) -> Result<bool, Error> {
     let Some(pin) = known else { return Ok(true) };
-    if pin.has_open_claim() {
+    let spares_other_claims = !state.speaks(version::SPLIT_MARKS)?;
+    if spares_other_claims && pin.has_open_claim() {
         return Ok(false);
     }
+    let is_spared = |path: &NodePath| path.area() == ROOT || spares_other_claims && path.area() == LINKED;
     if pin.private_mark().is_some() {
         return Ok(true);
     }
     for id in state.users(&pin.cid, None, SEARCHED_USERS)? {
-        let Some(path) = state.path_to(id)?.filter(|path| [ROOT, LINKED].contains(&path.area())) else {
+        let Some(path) = state.path_to(id)?.filter(is_spared) else {
             continue;
         };
         if is_common(state.access(&path)?.as_ref()) {

@@ -43,6 +43,24 @@ fn a_private_copy_does_not_cost_a_file_its_mark() {
 }
 
 #[test]
+fn neither_a_plain_pin_nor_a_link_costs_a_file_its_mark() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    peer.put("copy", "three");
+    peer.runs("share copy; rm copy; removed --empty");
+    let folder = peer.does(&["add", "-Q", &cluster.local("tax", &FILES)]);
+    let [direct, expiring, linked, common] =
+        ["a", "b", "sub/c", "sub/d"].map(|name| cid_at(peer, &format!("tax/{name}")));
+    assert_eq!(peer.put("common", "four"), common);
+    peer.runs(&format!("private tax; pin add --mode=direct {direct}; pin add --expire-in=1h {expiring}"));
+    peer.runs("copies tax/sub 1");
+    becomes(false, || peer.pinned_cids().contains(&folder));
+    let is_private =
+        |cid: String| peer.json("GET", &format!("/allocations/{cid}"))["metadata"][PUBLIC_KEY] == "false";
+    assert_eq!([direct, expiring, linked, common].map(is_private), [true, true, true, false]);
+}
+
+#[test]
 fn a_private_copy_of_a_removed_file_does_not_close_its_folder() {
     let cluster = opened();
     let peer = &cluster.peers[0];

@@ -170,6 +170,9 @@ fn a_merge_restores_names_that_repeat_the_prefix_of_attributes() {
     peer.put("f/new", "new");
     peer.runs("removed --restore f");
     assert_eq!(paths.map(|path| peer.read(path)), paths);
+
+    peer.runs("rm f/._x f/._._x; removed --forget f/._x; removed --restore f/._._x");
+    assert_eq!(peer.read("f/._._x"), "f/._._x");
 }
 
 #[test]

@@ -201,3 +201,13 @@ fn a_mirror_does_not_revive_the_mark_of_a_removed_file() {
     sites.trip();
     assert_eq!(boat.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], "false");
 }
+
+#[test]
+fn a_direct_pin_does_not_cost_a_mirrored_file_its_mark() {
+    let sites = Sites::new(&[("a", "only its first block is shared")]);
+    let boat = sites.boards().1;
+    let cid = boat.add_bytes("a", "only its first block is shared", &["--no-pin"]);
+    boat.does(&["pin", "add", "--mode=direct", &cid]);
+    sites.trip();
+    assert_eq!(boat.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], "false");
+}

@@ -388,3 +388,37 @@ fn a_board_that_has_lost_its_record_with_its_membership_is_asked_before_an_impor
     import_all(board, &kubo, &["--former-node=no"]);
     assert!(board.pinned_cids().contains(&diary));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn only_a_board_that_has_seen_every_pin_arrive_in_its_kubo_has_a_record() {
+    let (Some(used), Some(new)) = (offline_kubo(), offline_kubo()) else { return };
+    // As from a membership of which the board's new card knows nothing.
+    let diary = used.add(b"dear diary", &[]);
+    let mut cluster = Cluster::with(3, |number, config| {
+        if let Some(kubo) = [None, Some(&used), Some(&new)][number] {
+            config["ipfs_connector"] = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
+        }
+    });
+    let file = cluster.peers[0].put("file", "a file");
+    cluster.peers[0].wait_status(&file, "pinned", 3);
+    for (number, board) in cluster.peers.iter_mut().enumerate() {
+        board.stop();
+        if number == 0 {
+            // Giving up a disk is no switch.
+            std::fs::remove_file(board.folder.join("ipfs-store.json")).expect("removed");
+        } else {
+            let embedded = json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } });
+            board.edit(|config| config["ipfs_connector"] = embedded.clone());
+        }
+        board.start(&["daemon"]);
+        board.wait_candidates(3);
+    }
+    for board in &cluster.peers[..2] {
+        let (code, said) = import(board, &used, &["--former-node=yes"]);
+        assert!(code == 1 && said.contains(&format!("not moved: pin {diary}")), "{said}");
+    }
+    let own = new.add(b"pinned by hand", &[]);
+    import_all(&cluster.peers[2], &new, &["--former-node=yes"]);
+    assert_eq!([&diary, &own].map(|cid| cluster.peers[2].pinned_cids().contains(cid)), [false, true]);
+}

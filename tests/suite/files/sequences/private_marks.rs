@@ -28,6 +28,8 @@ enum Step {
     /// Uploads the same bytes to a restricted folder, where they get a pin without a mark.
     SaveRestricted(&'static str),
     MoveToRestricted(&'static str),
+    /// A file leaves its folder's pin while its content has a plain pin too, which then ends.
+    SplitBesidePin(&'static str),
     Remove(&'static str),
     Undelete(&'static str),
     EmptyRemoved,
@@ -55,6 +57,7 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
             MoveOut(entry),
             SaveRestricted(file),
             MoveToRestricted(entry),
+            SplitBesidePin(inner),
             Remove(entry),
             Undelete(entry),
             EmptyRemoved,
@@ -83,6 +86,21 @@ fn upload(cluster: &Cluster, paths: &[&str], number: usize, flag: &str) -> bool 
     cluster.peers[0].ctl(&["add", flag, "--replace=diary", &local]).status.success()
 }
 
+/// Only a file in an added folder that is unchanged is sure to get a pin of its own.
+fn split_beside_pin(board: &Peer, path: &str) -> bool {
+    let pins = board.pinned_cids();
+    let (Some(folder), Some(file)) = (content_of(board, "diary"), content_of(board, path)) else {
+        return false;
+    };
+    if !pins.contains(&folder) || pins.contains(&file) {
+        return false;
+    }
+    board.runs(&format!("pin add --mode=direct {file}; copies {path} 1"));
+    becomes("recursive", || board.json("GET", &format!("/allocations/{file}"))["mode"].take());
+    board.runs(&format!("pin rm --ns {file}; copies {path} inherit"));
+    true
+}
+
 /// Returns whether the step has succeeded. A new file gets no mark, so only existing ones are written.
 fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
     let (board, number, backup) = (&cluster.peers[0], times.len(), cluster.local("backup", &[]));
@@ -109,6 +127,7 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
             exists(path) && board.dav(&format!("PUT own/same{number}"), &[], board.read(path)).status < 300
         }
         Step::MoveToRestricted(path) => runs(&["mv", path, &format!("own/moved{number}")]),
+        Step::SplitBesidePin(path) => split_beside_pin(board, path),
         Step::Remove(path) => runs(&["rm", path]),
         Step::Undelete(path) => runs(&["removed", "--restore", path]),
         Step::EmptyRemoved => runs(&["removed", "--empty"]),
