@@ -8,11 +8,11 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
-use pinfold_base::types::AccessLevel;
+use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{
-    returning_access, Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath,
-    Op, OwnSettings, RemovalOrigin, REMOVED, ROOT,
+    narrowed, returning_access, Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node,
+    NodePath, Op, OwnSettings, RemovalOrigin, REMOVED, ROOT,
 };
 
 /// The operations that copy settings from `old` where `folder` has none. Permissions and quotas are part of
@@ -214,6 +214,20 @@ impl Files {
         Ok(folder)
     }
 
+    /// The permissions for a top-level folder that stands in for `old`, which may have been restricted since the removal.
+    fn readers_of_top(&self, old: Option<&Node>, origin: &RemovalOrigin) -> Result<Option<FolderAccess>> {
+        if let Some(top) = old.filter(|old| old.origin.as_ref().is_some_and(|origin| origin.folder == ROOT)) {
+            return returning_access(&self.tree, top);
+        }
+        let readers = self.tree.access_at(origin)?;
+        // By moving a folder into their own, a member must not keep an admin from restoring what was removed from it.
+        let has_moved = old.is_none_or(|old| old.folder != ROOT) && self.tree.node(origin.folder)?.is_some();
+        if has_moved && self.principal.right(readers.as_ref()) < AccessLevel::Write {
+            return Ok(narrowed(origin.access.clone(), old.and_then(|old| old.own_access())));
+        }
+        Ok(readers)
+    }
+
     /// Finds or creates one ancestor, always with its former permissions.
     async fn recreate(
         &self,
@@ -222,11 +236,8 @@ impl Files {
         old: Option<&Node>,
         origin: &RemovalOrigin,
     ) -> Result<EntryId> {
-        let removed_top = old.filter(|old| old.origin.as_ref().is_some_and(|origin| origin.folder == ROOT));
-        // The original folder may have been restricted since the removal.
-        let readers = removed_top
-            .map_or_else(|| self.tree.access_at(origin), |top| returning_access(&self.tree, top))?;
-        let access = readers.as_ref().filter(|_| above == ROOT);
+        let access = if above == ROOT { self.readers_of_top(old, origin)? } else { None };
+        let access = access.as_ref();
         // Look up each name only once: a folder that appears afterwards may have different permissions.
         let mut there = None;
         let name = name.or_numbered(true, |name| {

@@ -60,6 +60,37 @@ fn a_common_folder_that_a_member_takes_and_destroys_can_be_restored() {
 }
 
 #[test]
+fn taking_a_folder_keeps_no_admin_from_restoring_what_was_removed_from_it() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let (boss, tim) = (peer.add_user("boss", &[]), member(peer, "tim"));
+    fill(peer, &["Family/photo", "Work/Plans/draft", "Closed/letter"]);
+    for path in ["Family/photo", "Work/Plans/draft", "Closed/letter"] {
+        tim.json(peer, &format!("DELETE /files/{path}"), "");
+    }
+    Login::default().json(peer, "PATCH /files/Closed", r#"{"access":{"owner":"tim","others":"none"}}"#);
+    for (from, to) in [
+        ("Family", "tim/Family"),
+        ("Work/Plans", "tim/Plans"),
+        ("Work", "tim/Work"),
+        ("Closed", "tim/Closed"),
+    ] {
+        assert_eq!(moves(&tim, peer, from, to).0, 200);
+    }
+    tim.json(peer, "DELETE /files/tim/Work", "");
+    tim.json(peer, "POST /removed/empty", "");
+
+    let restores = |path: &str| {
+        let item = removed(&boss, peer).into_iter().find(|item| item["path"] == path).expect(path);
+        boss.ask(peer, &format!("POST /removed/{}", item["id"].as_str().expect("an id")), "").0
+    };
+    assert_eq!(["Family/photo", "Work/Plans/draft", "Closed/letter"].map(restores), [200, 200, 403]);
+    for path in ["Family/photo", "Work/Plans/draft"] {
+        assert_eq!(boss.dav(peer, &format!("GET {path}"), &[], "").text(), path);
+    }
+}
+
+#[test]
 fn what_was_deleted_in_private_stays_private_when_its_folder_is_shared() {
     let cluster = opened();
     let peer = &cluster.peers[0];
@@ -416,6 +447,25 @@ fn a_rewind_names_nothing_that_left_a_folder_while_that_was_private() {
     }
     assert!(plan(&tim, "Family").contains("Family/taken"));
     assert_eq!(plan(&ann, "Family/Trip").matches("secret").count(), 4);
+}
+
+#[test]
+fn a_restored_copy_of_a_folder_tells_no_name_from_the_private_original() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let (ann, tim) = (member(peer, "ann"), member(peer, "tim"));
+    fill(peer, &["Family/Trip/known"]);
+    let before = now();
+    assert_eq!(moves(&ann, peer, "Family/Trip", "ann/Trip").0, 200);
+    restore(&ann, peer, &removed(&ann, peer)[0]);
+    peer.put("ann/Trip/secret", "a secret");
+    for (from, to) in [("ann/Trip/secret", "ann/Trip/notes"), ("Family/Trip/known", "Family/Trip/renamed")] {
+        assert_eq!(moves(&ann, peer, from, to).0, 200);
+    }
+    ann.json(peer, "DELETE /files/ann/Trip/notes", "");
+    ann.json(peer, "POST /removed/empty", "");
+    let plan = tim.json(peer, &format!("POST /rewind/Family?to={before}&dry-run=true"), "").to_string();
+    assert!(plan.contains("Family/Trip/known") && !plan.contains("secret"), "{plan}");
 }
 
 #[test]

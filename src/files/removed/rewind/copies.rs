@@ -18,6 +18,8 @@ pub(super) struct RemnantCopies {
     folder_masks: Vec<EntryId>,
     /// The folder in which each copy that has moved was made.
     first_folders: HashMap<EntryId, EntryId>,
+    /// For each original, the place that one of its copies has left first.
+    copy_places: HashMap<EntryId, FormerPlace>,
     /// The originals whose past place is known only from a copy.
     inferred: HashSet<EntryId>,
 }
@@ -36,6 +38,10 @@ impl RemnantCopies {
 
     pub(super) fn has_moved(&self, copy: EntryId) -> bool {
         self.first_folders.contains_key(&copy)
+    }
+
+    pub(super) fn place_of_copy(&self, original: EntryId) -> Option<&FormerPlace> {
+        self.copy_places.get(&original)
     }
 
     pub(super) fn is_inferred(&self, original: EntryId) -> bool {
@@ -84,6 +90,7 @@ impl RemnantCopies {
         for (_, copy, original, folder) in moved {
             let Some(place) = past.remove(&copy).flatten() else { continue };
             self.first_folders.insert(copy, place.folder);
+            self.copy_places.entry(original).or_insert_with(|| place.clone());
             match past.get_mut(&original) {
                 Some(Some(own)) => own.settings = own.settings.take().or(place.settings),
                 Some(None) => {}

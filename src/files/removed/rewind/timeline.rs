@@ -342,7 +342,7 @@ impl<'f> Timeline<'f> {
                         (!is_at(&path.node, folder, &former), *mask != folder.mask)
                     });
                 }
-                fate = self.choose(&folder.clone(), former, candidates)?;
+                fate = self.choose(id, &folder.clone(), former, candidates)?;
             }
             self.fates.insert(id, fate.clone());
         }
@@ -379,17 +379,20 @@ impl<'f> Timeline<'f> {
     /// Picks the candidate that takes an entry's place in a folder.
     fn choose(
         &mut self,
+        id: EntryId,
         folder: &PastPlace,
         mut former: FormerPlace,
         candidates: Vec<(NodePath, EntryId)>,
     ) -> Result<PastState> {
         let mut refusal = None;
         let is_displaced = former.until != i64::MAX;
-        let in_copy = || FormerPlace { folder: folder.node.id, ..former.clone() };
+        // A restored copy of a folder shows only the names that it has had itself.
         let is_restored_copy = folder.mask != 0 && !folder.is_in_remnant;
+        let in_copy =
+            self.copies.place_of_copy(id).filter(|place| is_restored_copy && place.name == former.name);
         if is_displaced
             && !(self.knows_name(&former, &candidates)?
-                || is_restored_copy && self.knows_name(&in_copy(), &candidates)?)
+                || in_copy.map_or(Ok(false), |place| self.knows_name(place, &candidates))?)
         {
             // If the caller could not see the former name, an entry that was only renamed keeps its current
             // one.
