@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 const HAS_USED_KUBO: &str = "has-used-kubo";
 const USES_KUBO: &str = "uses-kubo";
-/// The present Kubo had pins when this peer joined. They may be from an earlier installation on this board.
+/// The present Kubo had pins when this peer joined, or first used it. They may be from an earlier installation on this board.
 const OLDER_PINS: &str = "older-pins-in-kubo";
 const PINS: &str = "pins-in-kubo";
 /// Stands in for the record, for good: no later switch can tell who has made the pins of that time.
@@ -57,14 +57,16 @@ impl FormerKubo {
         })
     }
 
-    /// Call this at a start with Kubo.
-    pub fn note_use(&self) -> Result<()> {
+    /// Call this at a start with Kubo. Returns whether a member uses Kubo for the first time.
+    pub fn note_use(&self, state: &Arc<dyn StateStore>) -> Result<bool> {
         self.note_if_lost()?;
+        let is_first = !self.knows_of_kubo()? && would_have_noted(state)?;
         create(&self.data.join(USES_KUBO))?;
-        create(&self.home.join(HAS_USED_KUBO))
+        create(&self.home.join(HAS_USED_KUBO))?;
+        Ok(is_first)
     }
 
-    /// Call this before joining a cluster beside a Kubo that has pins.
+    /// Call this if Kubo has pins when this peer joins a cluster, or first uses Kubo as a member.
     pub fn note_older_pins(&self) -> Result<()> {
         create(&self.data.join(OLDER_PINS))
     }
@@ -74,8 +76,8 @@ impl FormerKubo {
         self.note_if_lost()?;
         let marker = self.data.join(USES_KUBO);
         let is_marked = lookup::exists(&marker)?;
-        // Releases before 0.32 did not note their use of Kubo. With later ones, a missing store is a lost disk.
-        if is_marked || !has_store && !Tree(state.clone()).speaks(version::SOURCE_IDENTITIES)? {
+        // A missing store is a lost disk, or the only sign that an older release has left of its use of Kubo.
+        if is_marked || !has_store && !would_have_noted(state)? {
             if let Err(error) = self.write_record(state, is_marked) {
                 // The tracker is about to forget the pins that end, so a later start would record too few.
                 let _ = std::fs::rename(&marker, self.data.join(UNRECORDED));
@@ -160,6 +162,11 @@ impl FormerKubo {
     }
 }
 
+/// Whether this member has run 0.32 or later, which notes every use of Kubo.
+fn would_have_noted(state: &Arc<dyn StateStore>) -> Result<bool> {
+    Tree(state.clone()).speaks(version::SOURCE_IDENTITIES)
+}
+
 fn create(note: &Path) -> Result<()> {
     if !lookup::exists(note)? {
         durable::write_private(note, b"")?;
@@ -182,7 +189,7 @@ mod tests {
         for step in steps.split(", ") {
             std::fs::create_dir_all(&data).unwrap();
             match step {
-                "kubo" => kubo.note_use().unwrap(),
+                "kubo" => drop(kubo.note_use(&state).unwrap()),
                 "embedded" => {
                     kubo.record_if_switched(&state, std::mem::replace(&mut has_store, true)).unwrap()
                 }

@@ -8,10 +8,9 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
-use pinfold_base::types::PublicScope;
 use pinfold_files::token_id;
 use pinfold_peer::accounts::fingerprint;
-use pinfold_peer::network::policy::is_public;
+use pinfold_peer::network::policy::is_shared_already;
 use pinfold_peer::principal::Principal;
 use pinfold_public::ipns;
 use pinfold_public::names::canonical;
@@ -250,11 +249,7 @@ impl MirrorService {
         let (local, mut batch) = (self.local.clone(), OpBatch::default());
         let marking = move |node: Node| -> Result<Option<Op>> {
             let pin = node.own_pin().map_or(Ok(None), |cid| local.find(&cid))?;
-            let is_unshared = |pin: &Pin| {
-                pin.mark().is_none()
-                    && !pin.has_open_claim()
-                    && !is_public(pin, PublicScope::All, &local.tree())
-            };
+            let is_unshared = |pin: &Pin| pin.mark().is_none() && !is_shared_already(pin, &local.tree());
             Ok(pin.filter(is_unshared).map(|mut pin| {
                 pin.set_mark(Some(false));
                 Op::Keep(pin.encode())

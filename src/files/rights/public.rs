@@ -57,7 +57,7 @@ impl Files {
         Ok(cid.filter(|_| pin.is_some_and(|pin| pin.mark() == Some(true))))
     }
 
-    /// Returns a note if no mark can keep a private entry from boards that may later share everything.
+    /// Returns a note if a private entry is still shared, or would be by boards that later share everything.
     #[boxed]
     pub async fn mark(&self, what: &NodePath, public: bool) -> Result<Option<String>> {
         self.principal.check_admin("publish")?;
@@ -75,7 +75,10 @@ impl Files {
     async fn mark_private(&self, what: &NodePath) -> Result<Option<String>> {
         self.check_private(what)?;
         self.unmark(what).await?;
-        let is_common = Viewer::Other.sees(what.access()) && !self.is_mirrored(what)?;
+        if self.is_mirrored(what)? {
+            return self.note_if_still_shared(what);
+        }
+        let is_common = Viewer::Other.sees(what.access());
         let Some(node) = self.tree.node(what.node.id)?.filter(|_| is_common) else { return Ok(None) };
         // All empty files share one pin.
         let Some(cid) = node.own_pin().filter(|_| node.is_folder() || node.size > 0) else {
@@ -86,6 +89,17 @@ impl Files {
         };
         self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
         Ok(None)
+    }
+
+    /// A mirrored file has no mark if the cluster was sharing its content when it came.
+    fn note_if_still_shared(&self, what: &NodePath) -> Result<Option<String>> {
+        let pin = what.node.own_pin().map_or(Ok(None), |cid| self.service.local.find(&cid))?;
+        Ok(pin.filter(|pin| self.service.network.is_public_anywhere(pin)).map(|pin| {
+            here(format!(
+                "the same content is still shared outside the mirror: `pinfold private {}` ends that",
+                pin.cid
+            ))
+        }))
     }
 
     async fn unmark(&self, what: &NodePath) -> Result<()> {

@@ -72,7 +72,7 @@ pub fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
 /// Whether a private mark on a new claim would hide what the cluster shares already. A direct pin shares only the
 /// first block, and the new claim would make it recursive.
 pub fn is_shared_already(pin: &Pin, tree: &Tree) -> bool {
-    pin.mode == PinMode::Recursive && (pin.has_open_claim() || is_public(pin, PublicScope::All, tree))
+    pin.mode == PinMode::Recursive && is_public(pin, PublicScope::All, tree)
 }
 
 /// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed. Mirrors have no say.

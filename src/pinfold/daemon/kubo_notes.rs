@@ -13,13 +13,17 @@ use pinfold_state::store::StateStore;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a peer that joins waits for the first of Kubo's pins.
+/// How long a peer waits for the first of Kubo's pins.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Notices a switch from Kubo to the embedded node.
-pub(super) async fn note_kind_of_node(config: &Config, folder: &PeerFolder, state: &Arc<dyn StateStore>) {
+/// Notices a switch from Kubo to the embedded node. Returns whether a member uses Kubo for the first time.
+pub(super) async fn note_kind_of_node(
+    config: &Config,
+    folder: &PeerFolder,
+    state: &Arc<dyn StateStore>,
+) -> bool {
     let store = match &config.ipfs {
-        _ if config.consensus.witness => return,
+        _ if config.consensus.witness => return false,
         IpfsSection::Http(_) => None,
         IpfsSection::Embedded(section) => Some(StoreLocation {
             blocks: config.resolve(folder, &section.data_folder),
@@ -28,13 +32,14 @@ pub(super) async fn note_kind_of_node(config: &Config, folder: &PeerFolder, stat
     };
     let state = state.clone();
     write(config, folder, move |kubo| match store {
-        Some(store) => kubo.record_if_switched(&state, lookup::exists(&store.note())?),
-        None => kubo.note_use(),
+        Some(store) => kubo.record_if_switched(&state, lookup::exists(&store.note())?).map(|()| false),
+        None => kubo.note_use(&state),
     })
-    .await;
+    .await
+    .unwrap_or(false)
 }
 
-/// Call this before the peer joins a cluster. A board with a new card does not know that it has been a member.
+/// Call this before the peer joins a cluster, or first uses Kubo as a member. A board with a new card does not know that it has been a member.
 pub(super) async fn note_older_pins(config: &Config, folder: &PeerFolder, ipfs: &dyn Ipfs) {
     if config.consensus.witness || !matches!(config.ipfs, IpfsSection::Http(_)) {
         return;
@@ -47,13 +52,15 @@ pub(super) async fn note_older_pins(config: &Config, folder: &PeerFolder, ipfs: 
     }
 }
 
-async fn write(
+async fn write<T: Send + 'static>(
     config: &Config,
     folder: &PeerFolder,
-    note: impl FnOnce(&FormerKubo) -> Result<()> + Send + 'static,
-) {
+    note: impl FnOnce(&FormerKubo) -> Result<T> + Send + 'static,
+) -> Option<T> {
     let kubo = FormerKubo::new(folder.path(), &config.resolve(folder, &config.consensus.data_folder));
-    if let Err(error) = runtime::unblock(move || note(&kubo)).await {
+    let written = runtime::unblock(move || note(&kubo)).await;
+    if let Err(error) = &written {
         log::warn!(target: "service", "an import from this peer's Kubo may bring back pins that have ended: {error}");
     }
+    written.ok()
 }

@@ -3,7 +3,7 @@
 use crate::support::cluster::Cluster;
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
-use crate::support::logins::opened;
+use crate::support::logins::{opened, Login};
 use crate::support::mirrors::Sites;
 use crate::support::public::{boards, Stranger};
 use serde_json::json;
@@ -203,11 +203,34 @@ fn a_mirror_does_not_revive_the_mark_of_a_removed_file() {
 }
 
 #[test]
-fn a_direct_pin_does_not_cost_a_mirrored_file_its_mark() {
-    let sites = Sites::new(&[("a", "only its first block is shared")]);
+fn only_content_that_is_shared_whole_costs_a_mirrored_file_its_mark() {
+    let files = [("direct", "one"), ("withheld", "two"), ("shared", "three")];
+    let sites = Sites::new(&files);
     let boat = sites.boards().1;
-    let cid = boat.add_bytes("a", "only its first block is shared", &["--no-pin"]);
-    boat.does(&["pin", "add", "--mode=direct", &cid]);
+    let [direct, withheld, shared] = files.map(|(name, text)| boat.add_bytes(name, text, &["--no-pin"]));
+    boat.runs(&format!("pin add --mode=direct {direct}; pin add {withheld}; pin add {shared}; mkdir own"));
+    Login::default().json(boat, "PATCH /files/own", r#"{"access":{"others":"none"}}"#);
+    assert_eq!(boat.put("own/copy", "two"), withheld);
     sites.trip();
-    assert_eq!(boat.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], "false");
+    let is_private = |cid: &String| {
+        boat.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"] == "false"
+    };
+    assert_eq!([&direct, &withheld, &shared].map(is_private), [true, true, false]);
+}
+
+#[test]
+fn making_a_mirrored_file_private_says_if_its_content_stays_shared() {
+    let sites = Sites::of(Cluster::of(1), boards(1, &json!({})), &[("a", "also ours"), ("b", "only theirs")]);
+    let boat = sites.boards().1;
+    boat.go_public("--all");
+    let cid = boat.add_bytes("ours", "also ours", &[]);
+    sites.trip();
+    let warns = |path: &str| {
+        let output = boat.ctl(&["private", path]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains(&format!("private {cid}`"))
+    };
+    assert_eq!(["Charts/a", "Charts/b"].map(warns), [true, false]);
+    boat.does(&["private", &cid]);
+    assert!(!warns("Charts/a"));
 }

@@ -422,3 +422,21 @@ fn only_a_board_that_has_seen_every_pin_arrive_in_its_kubo_has_a_record() {
     import_all(&cluster.peers[2], &new, &["--former-node=yes"]);
     assert_eq!([&diary, &own].map(|cid| cluster.peers[2].pinned_cids().contains(cid)), [false, true]);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_member_that_moves_to_a_kubo_with_pins_keeps_no_record() {
+    let Some(kubo) = offline_kubo() else { return };
+    let diary = kubo.add(b"dear diary", &[]);
+    let mut cluster = Cluster::of(1);
+    let board = &mut cluster.peers[0];
+    board.put("file", "a file");
+    let embedded = board.config()["ipfs_connector"].take();
+    for node in [json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } }), embedded] {
+        board.stop();
+        board.edit(|config| config["ipfs_connector"] = node.clone());
+        board.start(&["daemon"]);
+    }
+    let (code, said) = import(board, &kubo, &["--former-node=yes"]);
+    assert!(code == 1 && said.contains(&format!("not moved: pin {diary}")), "{said}");
+}
