@@ -236,16 +236,19 @@ impl Tracker {
     }
 
     /// The local status of a CID. A pin that should be held is looked up in IPFS, so that an external unpin
-    /// shows at once. If IPFS does not answer, the status reports that instead.
+    /// shows at once, and so is one that was found missing: Kubo drops a pin for a moment when another program
+    /// pins it too. If IPFS does not answer, the status reports that instead.
     #[boxed]
     pub async fn status(&self, cid: &Cid) -> Result<StatusRow> {
-        let (found, held) = self.inner.row_of(cid.to_bytes())?;
-        if !held {
+        let key = cid.to_bytes();
+        let (known, (found, held)) = (self.inner.record(&key)?, self.inner.row_of(key.clone())?);
+        if !held && found.status != TrackerStatus::UnexpectedlyUnpinned {
             return Ok(found);
         }
         let asked = runtime::timeout(LOOKUP_TIMEOUT, "IPFS", self.inner.ipfs.pin_state(cid)).await;
         let state = match asked {
             Ok(state) => state,
+            Err(_) if !held => return Ok(found),
             // The embedded node's disk may be spinning up. Trust the record, as no other program changes its
             // pins.
             Err(error) if error.kind() == Kind::Timeout && self.inner.ipfs.embedded().is_some() => {
@@ -256,8 +259,7 @@ impl Tracker {
                 return Ok(found.while_silent(Some(&outage.unwrap_or_else(|| Outage::begins(&error)))));
             }
         };
-        let key = cid.to_bytes();
-        self.inner.correct(&key, state)?;
+        self.inner.correct(&key, known.as_ref(), state)?;
         self.inner.row_of(key).map(|(row, _)| row)
     }
 
@@ -273,9 +275,9 @@ impl Tracker {
     #[boxed]
     pub async fn sync(&self, cid: &Cid) -> Result<StatusRow> {
         let key = cid.to_bytes();
-        if self.inner.record(&key)?.is_some() {
+        if let Some(known) = self.inner.record(&key)? {
             let state = runtime::timeout(SYNC_TIMEOUT, "IPFS", self.inner.ipfs.pin_state(cid)).await?;
-            self.inner.correct(&key, state)?;
+            self.inner.correct(&key, Some(&known), state)?;
         }
         self.inner.row_of(key).map(|(row, _)| row)
     }
@@ -454,9 +456,12 @@ impl Inner {
     }
 
     /// Corrects a record to match the pin `state` in IPFS, and returns whether it changed. Skips CIDs with a
-    /// pending job.
-    pub(super) fn correct(&self, key: &[u8], state: IpfsPin) -> Result<bool> {
+    /// pending job. `known` is the record from before IPFS was asked: a job that has ended since outdates the answer.
+    pub(super) fn correct(&self, key: &[u8], known: Option<&TrackerRecord>, state: IpfsPin) -> Result<bool> {
         let (pin, record) = (self.pin(key)?, self.record(key)?);
+        if record.as_ref() != known {
+            return Ok(false);
+        }
         let Some(correction) = plan::correct(pin.as_ref(), &self.me, record.as_ref(), state) else {
             return Ok(false);
         };

@@ -364,8 +364,9 @@ async fn confirm(inner: &Arc<Inner>, suspect: SuspectRecord) -> Result<Option<(S
     let Ok(cid) = Cid::try_from(key.as_slice()) else { return Ok(None) };
     let mut corrected = false;
     if contradicted {
+        let known = inner.record(&key)?;
         let state = inner.ipfs.pin_state(&cid).await?;
-        corrected = inner.correct(&key, state)?;
+        corrected = inner.correct(&key, known.as_ref(), state)?;
     }
     let (row, _) = inner.row_of(key)?;
     let in_error = row.status.is_error() || row.status == TrackerStatus::UnexpectedlyUnpinned;

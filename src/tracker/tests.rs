@@ -361,6 +361,29 @@ fn a_pin_that_ipfs_lost_is_noticed_and_repaired() {
 }
 
 #[test]
+fn a_pin_that_ipfs_lacked_for_a_moment_counts_again_at_once() {
+    let bench = Bench::new(config());
+    bench.pin(1, PinMode::Recursive);
+    bench.wait_status(1, TrackerStatus::Pinned);
+    bench.ipfs.script().pins.remove(&cid(1));
+    assert_eq!(bench.row(1).status, TrackerStatus::UnexpectedlyUnpinned);
+    bench.ipfs.script().pins.insert(cid(1), PinMode::Recursive);
+    assert_eq!(bench.row(1).status, TrackerStatus::Pinned);
+}
+
+#[test]
+fn an_answer_from_before_a_job_has_ended_corrects_nothing() {
+    let bench = Bench::new(config());
+    let before = bench.record(1);
+    bench.pin(1, PinMode::Recursive);
+    bench.wait_status(1, TrackerStatus::Pinned);
+    let corrects = |known: Option<TrackerRecord>| {
+        bench.tracker.inner.correct(&cid(1).to_bytes(), known.as_ref(), pinfold_ipfs::IpfsPin::Unpinned)
+    };
+    assert_eq!([corrects(before), corrects(bench.record(1))], [Ok(false), Ok(true)]);
+}
+
+#[test]
 fn no_more_pins_run_than_are_allowed() {
     let bench = Bench::new(config());
     for n in 0..20 {

@@ -6,10 +6,25 @@
 
 use super::dead_pins::{impatient, provide};
 use super::replacing::{arrive, request, survives_a_collection, update, wait_kept};
-use crate::support::cluster::cid_of;
+use crate::support::cluster::{cid_of, Peer};
 use crate::support::dice::Dice;
 
 const STEPS: u64 = 25;
+
+/// A dead version may be dropped while the backup runs. That alone may fail it, and the manual says to repeat it.
+fn back_up(board: &Peer, folder: &str) {
+    loop {
+        let output = board.ctl(&["backup", "--content", folder]);
+        if output.status.success() {
+            return;
+        }
+        let (said, pins) = (String::from_utf8_lossy(&output.stderr), board.pinned_cids());
+        let lacking =
+            said.lines().filter_map(|line| line.strip_prefix("not in the backup: ")?.split(' ').next());
+        let are_gone = Vec::from_iter(lacking.map(|cid| !pins.contains(&cid.to_owned())));
+        assert!(!are_gone.is_empty() && !are_gone.contains(&false), "{said}");
+    }
+}
 
 fn try_sequence(mut dice: Dice, boards: usize, by_request: bool) {
     let mut cluster = impatient(boards);
@@ -47,7 +62,7 @@ fn try_sequence(mut dice: Dice, boards: usize, by_request: bool) {
                 cluster.wait_formed();
             }
             8 => {
-                board.does(&["backup", "--content", &backup]);
+                back_up(board, &backup);
                 let fresh = impatient(1);
                 fresh.peers[0].does(&["restore", &backup]);
                 fresh.peers[0].wait_rounds("replaced-pins", 1);
