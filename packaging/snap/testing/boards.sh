@@ -41,7 +41,7 @@ make_board() {
 power_on() {
     address=$(address_of "$1")
     # With address randomisation, the emulator translates a program again on every run.
-    qemu-system-x86_64 -machine q35,accel=kvm:tcg -m 1024 -nodefaults -display none -serial "file:$work/$1.console" \
+    qemu-system-x86_64 -machine "q35,accel=${PINFOLD_QEMU_ACCEL:-kvm:tcg}" -m 1024 -nodefaults -display none -serial "file:$work/$1.console" \
         -kernel "$system/vmlinuz" -initrd "$system/initrd.img" \
         -append "root=/dev/vda rw console=ttyS0 quiet log_buf_len=8M net.ifnames=0 norandmaps mitigations=off cryptomgr.notests \
             systemd.hostname=$1 systemd.setenv=BOARD_ADDRESS=$address/24" \
