@@ -349,9 +349,15 @@ impl Household {
             self.exposure.note_write(&path, tree[&path], content);
         }
         if step.kind == Kind::Rewind {
+            let removed = self.removed(&login, ".txt");
             for (path, now) in self.tree(&login) {
-                if let (Some(Some(undone)), Some(restored)) = (tree.get(&path), now) {
-                    self.exposure.note_rewind(*undone, restored);
+                let Some(restored) = now else { continue };
+                // The rewind has undone the file at that path or, if there was none, the removal of a later version.
+                let later = removed.iter().filter(|item| item["path"] == path && !tree.contains_key(&path));
+                for undone in
+                    later.filter_map(|item| item["size"].as_u64()).chain(tree.get(&path).copied().flatten())
+                {
+                    self.exposure.note_rewind(undone, restored);
                 }
             }
         }
