@@ -11,6 +11,8 @@ use raft::eraftpb::{EntryType, HardState};
 use std::collections::BTreeMap;
 
 const PART: &str = "log";
+/// In the order in which they are read.
+const TABLES: [&str; 2] = ["meta", "entries"];
 /// Maximum number of entries whose term is remembered.
 const MAX_TERMS: usize = 100_000;
 
@@ -31,7 +33,7 @@ pub(super) struct LogSummary {
 pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> LogSummary {
     let mut summary = LogSummary::default();
     let mut format = None;
-    let found = pages.walk(&["meta", "entries"], &mut |table, key, value| match log_row(table, key, value) {
+    let found = pages.walk(&TABLES, &mut |table, key, value| match log_row(table, key, value) {
         Ok(LogRow::Entry(entry)) => take(&mut summary, entry, findings),
         Ok(LogRow::HardState(hard)) => summary.hard_state = Some(hard),
         Ok(LogRow::Mark(mark)) => summary.mark = mark,
@@ -40,6 +42,7 @@ pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> LogSummary {
         Err(error) => findings.damage(PART, "rows", error.message()),
     });
     findings.pages(PART, &found);
+    findings.missing_tables(PART, &TABLES, &found);
     if format.is_none() {
         findings.damage(PART, "format", "the record of the data format is missing");
     }

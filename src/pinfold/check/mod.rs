@@ -161,6 +161,13 @@ impl Findings {
         self.add(part, kind, true, what, "");
     }
 
+    /// A table with a damaged name would otherwise pass for an empty one.
+    fn missing_tables(&mut self, part: &'static str, tables: &[&str], found: &PageReport) {
+        for table in tables.iter().filter(|table| !found.rows.contains_key(**table)) {
+            self.damage(part, "tables", format!("the table {table:?} is missing"));
+        }
+    }
+
     /// What the walk over a file's pages found.
     fn pages(&mut self, part: &'static str, found: &PageReport) {
         for fault in &found.faults {

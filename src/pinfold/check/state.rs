@@ -15,6 +15,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 const PART: &str = "state";
+/// In the order in which they are read.
+const TABLES: [&str; 5] = ["pins", "members", "meta", "local", "mark"];
 /// Maximum number of member and metadata rows to load into memory. A few hundred are normal.
 const MAX_SMALL: usize = 100_000;
 
@@ -51,10 +53,11 @@ pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> StateSummary {
         applied: None,
         format: false,
     };
-    let found = pages.walk(&["pins", "members", "meta", "local", "mark"], &mut |table, key, value| {
+    let found = pages.walk(&TABLES, &mut |table, key, value| {
         take(&mut g, table, key, value, findings);
     });
     findings.pages(PART, &found);
+    findings.missing_tables(PART, &TABLES, &found);
     if let Err(error) = g.tree.finish() {
         findings.damage(PART, "files", error.message());
     }

@@ -309,12 +309,12 @@ fn child() {
         let damaged = what.is_damaged(&at);
         writeln!(out, "\nSWEEP {n} begins {damaged}").expect("told");
         out.flush().expect("told");
-        let verdict = match what.read(&at) {
-            Err(_) => "noticed",
-            Ok(read) if read == truth => "same",
-            Ok(_) => "WRONG",
+        let (verdict, differences) = match what.read(&at) {
+            Err(_) => ("noticed", Vec::new()),
+            Ok(read) if read == truth => ("same", Vec::new()),
+            Ok(read) => ("WRONG", read.into_iter().filter(|line| !truth.contains(line)).take(3).collect()),
         };
-        writeln!(out, "SWEEP {n} {verdict} {damaged}").expect("told");
+        writeln!(out, "SWEEP {n} {verdict} {damaged} {differences:?}").expect("told");
     }
 }
 
@@ -397,7 +397,7 @@ fn run(
         for line in BufReader::new(child.stdout.take().expect("piped")).lines() {
             let line = line.expect("a line");
             let Some(rest) = line.strip_prefix("SWEEP ") else { continue };
-            let words: Vec<&str> = rest.split(' ').collect();
+            let words: Vec<&str> = rest.splitn(4, ' ').collect();
             let (n, verdict, damaged): (u64, &str, bool) =
                 (words[0].parse().expect("n"), words[1], words[2] == "true");
             if verdict == "begins" {
@@ -422,7 +422,9 @@ fn run(
                         }
                     }
                 }
-                _ => tally.wrong.push(format!("{place}: a wrong answer (state check: {damaged})")),
+                _ => tally
+                    .wrong
+                    .push(format!("{place}: a wrong answer (state check: {damaged}): {}", words[3])),
             }
         }
         let status = child.wait().expect("reaped");
@@ -446,6 +448,24 @@ fn run(
 fn a_flipped_byte_in_log_and_state_is_noticed_or_harmless() {
     let _turn = support::turn();
     sweep(FlipTarget::Data, number("PINFOLD_FLIPS").unwrap_or(FLIPS));
+}
+
+#[test]
+fn a_table_with_a_damaged_name_does_not_pass_for_an_empty_one() {
+    let folder = scratch();
+    let at = folder.path().join("data");
+    make_data(&at);
+    let mut files = files(&at);
+    let (_, state) =
+        files.iter_mut().find(|(name, _)| name.ends_with("generation-1/data.mdb")).expect("the state");
+    // Older copies of the page have the name too. Its last letter keeps the tables in order.
+    for place in Vec::from_iter(memchr::memmem::find_iter(state, b"local")) {
+        state[place + 4] = b'x';
+    }
+    lay_out(&at, &files, None);
+    let report = check::examine_data(&at, false);
+    assert!(report.is_damaged() && report.text().contains("\"local\" is missing"), "{}", report.text());
+    assert!(read_data(&at).unwrap_err().contains("damaged"));
 }
 
 #[test]

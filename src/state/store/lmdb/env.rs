@@ -404,6 +404,9 @@ fn with_tables<const N: usize>(
     let opened = opened.commit().unwrap_or([None; N]);
     let tables = if opened.iter().all(Option::is_some) {
         opened
+    } else if opened.iter().any(Option::is_some) {
+        // All tables are created in one transaction. An empty one in place of a lost one would hide the damage.
+        return Err(MdbError::Corrupted.into());
     } else {
         let txn = env.write_txn()?;
         let created = env.create_databases_and_commit(txn, |opener, txn| {
