@@ -7,25 +7,20 @@ Each figure is the median of five runs, taken in turns. Above 1, pinfold is fast
 import argparse
 import statistics
 import subprocess
-import time
+from functools import partial
 from pathlib import Path
 
 import fleet
+from many_files import make_folder, seconds
 
-FILES_PER_FOLDER = 100
 RUNS = 5
 
 
-def seconds(command: list[str]) -> float:
-    began = time.monotonic()
-    subprocess.run(command, check=True, capture_output=True)
-    return time.monotonic() - began
-
-
 def compare(label: str, commands: list[list[str]]) -> None:
-    for command in commands:
-        seconds(command)
-    runs = [[seconds(command) for command in commands] for _ in range(RUNS)]
+    actions = [partial(subprocess.run, command, check=True, capture_output=True) for command in commands]
+    for action in actions:
+        action()
+    runs = [[seconds(action) for action in actions] for _ in range(RUNS)]
     ours, theirs = map(statistics.median, zip(*runs, strict=True))
     print(f"| {label} | {ours:.2f} s | {theirs:.2f} s | {theirs / ours:.2f}x |", flush=True)
 
@@ -36,11 +31,7 @@ def main() -> None:
     files = parser.parse_args().files
     with fleet.Fleet(1, embedded=True) as peers:
         work = Path(peers.folder)
-        source = work / "source"
-        for number in range(files):
-            folder = source / str(number // FILES_PER_FOLDER)
-            folder.mkdir(parents=True, exist_ok=True)
-            (folder / f"IMG_{number}.jpg").write_text(str(number))
+        source = make_folder(work / "source", files)
         commands = [
             [fleet.PINFOLD, "-c", str(work / "0"), "add", "--merge", "--replace", "nightly", "--quick", str(source)],
             ["rsync", "-a", str(source), str(work / "copy")],

@@ -9,13 +9,11 @@ import argparse
 import base64
 import statistics
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import fleet
+from many_files import make_folder, seconds
 
-FILES_PER_FOLDER = 100
 RUNS = 5
 PASSWORD = "sun and sea"
 LOGIN = {"Authorization": "Basic " + base64.b64encode(f"ann:{PASSWORD}".encode()).decode()}
@@ -24,20 +22,6 @@ LOGIN = {"Authorization": "Basic " + base64.b64encode(f"ann:{PASSWORD}".encode()
 def run(peers: fleet.Fleet, *words: str | Path) -> str:
     command = [fleet.PINFOLD, "-c", f"{peers.folder}/0", *map(str, words)]
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, input=PASSWORD).stdout.strip()
-
-
-def make_folder(folder: Path, count: int) -> Path:
-    for number in range(count):
-        subfolder = folder / str(number // FILES_PER_FOLDER)
-        subfolder.mkdir(parents=True, exist_ok=True)
-        (subfolder / f"{number}.txt").write_text(f"{folder.name} {number}")
-    return folder
-
-
-def seconds(action: Callable[[], object]) -> float:
-    began = time.monotonic()
-    action()
-    return time.monotonic() - began
 
 
 def seconds_to_answer(peers: fleet.Fleet, path: str, status: int) -> float:

@@ -241,7 +241,8 @@ impl Tracker {
     #[boxed]
     pub async fn status(&self, cid: &Cid) -> Result<StatusRow> {
         let key = cid.to_bytes();
-        let (known, (found, held)) = (self.inner.record(&key)?, self.inner.row_of(key.clone())?);
+        let (found, known) = self.inner.row_of(key.clone())?;
+        let held = known.as_ref().is_some_and(TrackerRecord::is_held);
         if !held && found.status != TrackerStatus::UnexpectedlyUnpinned {
             return Ok(found);
         }
@@ -444,15 +445,14 @@ impl Inner {
         Ok(())
     }
 
-    /// The row of a CID, and whether IPFS should hold it and nothing is under way.
-    pub(super) fn row_of(&self, key: Key) -> Result<(StatusRow, bool)> {
+    /// The row of a CID, and its record unless a job is under way.
+    pub(super) fn row_of(&self, key: Key) -> Result<(StatusRow, Option<TrackerRecord>)> {
         // In this order: a job writes its record before it leaves the queue, so it shows in one of the two.
         let pending = self.queue.lock().get(&key).copied();
         let (pin, record) = (self.pin(&key)?, self.record(&key)?);
-        let held = pending.is_none() && record.as_ref().is_some_and(TrackerRecord::is_held);
         let row = row(key, pin.as_ref(), &self.me, record.as_ref(), pending.as_ref());
         let row = row.while_away(self.ipfs.away().as_ref());
-        Ok((row.while_silent(self.presence.outage().as_ref()), held))
+        Ok((row.while_silent(self.presence.outage().as_ref()), record.filter(|_| pending.is_none())))
     }
 
     /// Corrects a record to match the pin `state` in IPFS, and returns whether it changed. Skips CIDs with a

@@ -386,8 +386,10 @@ impl FileService {
             };
             let cid = pin.cid;
             let new = existing.is_none();
-            // The line only provides the pin for the file entries that follow it.
-            if is_for_files && existing.as_ref().is_some_and(|old| old.mode == PinMode::Recursive) {
+            // The line only provides the pin for the file entries that follow it. A public direct pin must become
+            // recursive through those entries, which ends its mark.
+            let serves_files = |old: &Pin| old.mode == PinMode::Recursive || old.mark() == Some(true);
+            if is_for_files && existing.as_ref().is_some_and(serves_files) {
                 checked.summary.unchanged += 1;
                 continue;
             }

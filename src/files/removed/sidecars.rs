@@ -54,10 +54,11 @@ impl Files {
 
     /// The sidecar that was removed with an entry.
     pub(super) fn sidecar_of(&self, removed: &Node) -> Result<Option<Node>> {
-        if removed.folder != REMOVED || !may_have_sidecar(&removed.name) {
+        if removed.folder != REMOVED {
             return self.sidecar_beside(removed);
         }
-        let Some(from) = removed.origin.as_deref().filter(|from| !from.replaced) else { return Ok(None) };
+        let from = removed.origin.as_deref().filter(|from| !from.replaced && may_have_sidecar(&removed.name));
+        let Some(from) = from else { return Ok(None) };
         let folder = from.path.strip_suffix(&removed.name).unwrap_or_default();
         let (path, within) = (format!("{folder}{PREFIX}{}", removed.name), DELETED_WITHIN.as_nanos() as i64);
         let mut nearest: Option<(i64, Node)> = None;

@@ -13,6 +13,7 @@ use pinfold_peer::principal::Principal;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
 use pinfold_state::{mark_in, version, ClaimShares};
+use std::collections::HashSet;
 
 fn marking(what: &str, public: bool) -> String {
     format!("marked {what} as {}", if public { "public" } else { "private" })
@@ -76,7 +77,8 @@ impl Files {
         self.check_private(what)?;
         self.unmark(what).await?;
         if self.is_mirrored(what)? {
-            return self.note_if_still_shared(what);
+            let (files, top) = (self.clone(), what.node.clone());
+            return runtime::unblock(move || files.note_if_still_shared(top)).await;
         }
         let is_common = Viewer::Other.sees(what.access());
         let Some(node) = self.tree.node(what.node.id)?.filter(|_| is_common) else { return Ok(None) };
@@ -91,15 +93,27 @@ impl Files {
         Ok(None)
     }
 
-    /// A mirrored file has no mark if the cluster was sharing its content when it came.
-    fn note_if_still_shared(&self, what: &NodePath) -> Result<Option<String>> {
-        let pin = what.node.own_pin().map_or(Ok(None), |cid| self.service.local.find(&cid))?;
-        Ok(pin.filter(|pin| self.service.network.is_public_anywhere(pin)).map(|pin| {
-            here(format!(
-                "the same content is still shared outside the mirror: `pinfold private {}` ends that",
-                pin.cid
-            ))
-        }))
+    /// A mirrored file has no mark if the cluster was sharing its content when it came. Names the first such file at
+    /// or below `top`. Blocks.
+    fn note_if_still_shared(&self, top: Node) -> Result<Option<String>> {
+        let below = self.tree.walk(top.id).map(|found| found.map(|(_, node)| node));
+        // Judging an unmarked pin visits all of its entries, so identical files must not repeat it.
+        let mut judged = HashSet::new();
+        for node in std::iter::once(Ok(top)).chain(below) {
+            let node = node?;
+            let pin = node.cid().map_or(Ok(None), |cid| self.service.local.find(&cid))?;
+            let Some(pin) = pin.filter(|pin| pin.mark() != Some(false) && judged.insert(pin.cid)) else {
+                continue;
+            };
+            if self.service.network.is_public_anywhere(&pin) {
+                return Ok(Some(here(format!(
+                    "the content of {:?} is still shared outside the mirror: `pinfold private {}` ends that, and this \
+                     command then names any other",
+                    node.name, pin.cid
+                ))));
+            }
+        }
+        Ok(None)
     }
 
     async fn unmark(&self, what: &NodePath) -> Result<()> {

@@ -3,7 +3,7 @@
 use super::Findings;
 use pinfold_base::error::Kind;
 use pinfold_raft::membership;
-use pinfold_state::store::lmdb::inspect::{log_row, LogRow};
+use pinfold_state::store::lmdb::inspect::{log_row, LogRow, LOG_TABLES};
 use pinfold_state::store::pages::PageFile;
 use pinfold_state::store::Incarnation;
 use pinfold_state::{Applied, Command};
@@ -11,8 +11,6 @@ use raft::eraftpb::{EntryType, HardState};
 use std::collections::BTreeMap;
 
 const PART: &str = "log";
-/// In the order in which they are read.
-const TABLES: [&str; 2] = ["meta", "entries"];
 /// Maximum number of entries whose term is remembered.
 const MAX_TERMS: usize = 100_000;
 
@@ -33,7 +31,7 @@ pub(super) struct LogSummary {
 pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> LogSummary {
     let mut summary = LogSummary::default();
     let mut format = None;
-    let found = pages.walk(&TABLES, &mut |table, key, value| match log_row(table, key, value) {
+    let found = pages.walk(&LOG_TABLES, &mut |table, key, value| match log_row(table, key, value) {
         Ok(LogRow::Entry(entry)) => take(&mut summary, entry, findings),
         Ok(LogRow::HardState(hard)) => summary.hard_state = Some(hard),
         Ok(LogRow::Mark(mark)) => summary.mark = mark,
@@ -42,7 +40,7 @@ pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> LogSummary {
         Err(error) => findings.damage(PART, "rows", error.message()),
     });
     findings.pages(PART, &found);
-    findings.missing_tables(PART, &TABLES, &found);
+    findings.missing_tables(PART, &LOG_TABLES, &found);
     if format.is_none() {
         findings.damage(PART, "format", "the record of the data format is missing");
     }

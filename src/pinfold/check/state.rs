@@ -3,7 +3,7 @@
 use super::Findings;
 use libp2p::PeerId;
 use pinfold_base::text::counted;
-use pinfold_state::store::lmdb::inspect::{mark_row, MarkRow};
+use pinfold_state::store::lmdb::inspect::{mark_row, MarkRow, STATE_TABLES};
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::pages::PageFile;
 use pinfold_state::store::{StateStore, Table, WriteBatch};
@@ -15,8 +15,6 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 const PART: &str = "state";
-/// In the order in which they are read.
-const TABLES: [&str; 5] = ["pins", "members", "meta", "local", "mark"];
 /// Maximum number of member and metadata rows to load into memory. A few hundred are normal.
 const MAX_SMALL: usize = 100_000;
 
@@ -53,11 +51,11 @@ pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> StateSummary {
         applied: None,
         format: false,
     };
-    let found = pages.walk(&TABLES, &mut |table, key, value| {
+    let found = pages.walk(&STATE_TABLES, &mut |table, key, value| {
         take(&mut g, table, key, value, findings);
     });
     findings.pages(PART, &found);
-    findings.missing_tables(PART, &TABLES, &found);
+    findings.missing_tables(PART, &STATE_TABLES, &found);
     if let Err(error) = g.tree.finish() {
         findings.damage(PART, "files", error.message());
     }

@@ -135,6 +135,12 @@ impl TreeEditor<'_> {
         self.invalidate_review()?;
         claims.shares.files = Some(ClaimShare::joined(claims.shares.files, ClaimShare::of(&new)));
         claims.add_holders(&new.allocations);
+        // The mark was given to the first block, and the file may be private. A raw block is all of its content.
+        let grows = claims.record.mode == PinMode::Direct && new.cid.codec() != super::hidden_garbage::RAW;
+        if grows && self.txn.speaks(version::SPLIT_MARKS)? {
+            claims.shares.pin =
+                claims.shares.pin.map(|share| ClaimShare { public: claims.record.private_mark(), ..share });
+        }
         claims.record.mode = PinMode::Recursive;
         if !new.origins.is_empty() {
             claims.record.origins = new.origins;

@@ -230,7 +230,7 @@ fn making_a_mirrored_file_private_says_if_its_content_stays_shared() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains(&format!("private {cid}`"))
     };
-    assert_eq!(["Charts/a", "Charts/b"].map(warns), [true, false]);
+    assert_eq!(["Charts/a", "Charts/b", "Charts"].map(warns), [true, false, true]);
     boat.does(&["private", &cid]);
-    assert!(!warns("Charts/a"));
+    assert!(!warns("Charts/a") && !warns("Charts"));
 }

@@ -12,17 +12,20 @@ use crate::support::dice::Dice;
 const STEPS: u64 = 25;
 
 /// A dead version may be dropped while the backup runs. That alone may fail it, and the manual says to repeat it.
+/// Each repetition takes a pin that has ended during the last, so they are few.
 fn back_up(board: &Peer, folder: &str) {
     loop {
+        let before = board.pinned_cids();
         let output = board.ctl(&["backup", "--content", folder]);
         if output.status.success() {
             return;
         }
-        let (said, pins) = (String::from_utf8_lossy(&output.stderr), board.pinned_cids());
+        let (said, after) = (String::from_utf8_lossy(&output.stderr), board.pinned_cids());
         let lacking =
             said.lines().filter_map(|line| line.strip_prefix("not in the backup: ")?.split(' ').next());
-        let are_gone = Vec::from_iter(lacking.map(|cid| !pins.contains(&cid.to_owned())));
-        assert!(!are_gone.is_empty() && !are_gone.contains(&false), "{said}");
+        let lacking = Vec::from_iter(lacking.map(str::to_owned));
+        let has_ended = |cid: &String| before.contains(cid) && !after.contains(cid);
+        assert!(!lacking.is_empty() && lacking.iter().all(has_ended), "{said}");
     }
 }
 

@@ -133,3 +133,36 @@ fn on_a_board_that_shares_everything_what_was_private_stays_so() {
     });
     assert!(!stranger.gets(&deleted));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_mark_of_a_direct_pin_publishes_no_more_than_the_first_block() {
+    let (cluster, stranger) = public_board("--marked");
+    let (board, elsewhere) = (&cluster.peers[0], Cluster::of(1));
+    let in_pieces = ["--chunker=size-2", "--cid-version=1"];
+    let pin_first_block = |text: &str, flags: &[&str]| {
+        let cid = board.add_bytes("f", text, &[flags, &["--no-pin"]].concat());
+        board.does(&["pin", "add", "--mode=direct", "--public", "--wait", &cid]);
+        becomes(true, || stranger.gets(&cid));
+        cid
+    };
+
+    let added = pin_first_block("added", &in_pieces);
+    board.add_bytes("added", "added", &[&in_pieces[..], &["--into", "ann"]].concat());
+    assert_withheld(board, &stranger, &added, "an upload");
+
+    let imported = pin_first_block("imported", &in_pieces);
+    elsewhere.peers[0].add_bytes("imported", "imported", &in_pieces);
+    elsewhere.peers[0].does(&["backup"]);
+    board.does(&[
+        "pin",
+        "import",
+        &format!("{}/backups/daily/pinset-000001.ndjson", elsewhere.peers[0].path()),
+    ]);
+    assert_eq!(board.read("imported"), "imported");
+    assert_withheld(board, &stranger, &imported, "an import");
+
+    let whole = pin_first_block("one block", &["--cid-version=1"]);
+    assert_eq!(board.add_bytes("small", "one block", &["--cid-version=1"]), whole);
+    assert_eq!(board.json("GET", &format!("/allocations/{whole}"))["metadata"]["pinfold.public"], "true");
+}

@@ -17,6 +17,9 @@ use std::path::{Path, PathBuf};
 
 /// Attempts to read a transaction's meta page before the daemon overwrites it.
 const TRIES: usize = 20;
+/// The metadata comes first, because it tells where the entries begin.
+pub const LOG_TABLES: [&str; 2] = [log::TABLES[log::META], log::TABLES[log::ENTRIES]];
+pub const STATE_TABLES: [&str; 5] = state::TABLES;
 
 pub fn log_dir(data: &Path) -> PathBuf {
     data.join("log")

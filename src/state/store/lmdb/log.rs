@@ -43,7 +43,7 @@ const RECORD: u8 = 1;
 const SUMMED: u8 = 2;
 
 pub(super) const TABLES: [&str; 2] = ["entries", "meta"];
-const ENTRIES: usize = 0;
+pub(super) const ENTRIES: usize = 0;
 pub(super) const META: usize = 1;
 pub(super) const HARD_STATE_KEY: &[u8] = b"hard_state";
 pub(super) const MARK_KEY: &[u8] = b"mark";
