@@ -185,6 +185,7 @@ impl Cluster {
             accounts.start(),
             publishing.start(),
             mirrors.start(),
+            backups.start(),
         ];
         let tasks = Mutex::new(tasks.into_iter().flatten().collect());
         Ok(Cluster(Arc::new(Services {

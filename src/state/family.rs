@@ -16,6 +16,7 @@ use super::cluster_name::ClusterName;
 use super::compat::link_list::LinkChange;
 use super::formation::FormationChange;
 use super::handovers::HandoverNote;
+use super::kubo_uses::KuboUse;
 use super::members::UpdateMember;
 use super::pins::PinChange;
 use super::public::PublicChange;
@@ -305,4 +306,6 @@ families! {
     Replace(Box<ReplacePin>),
     /// Note that a member leaves in order.
     Handover(HandoverNote),
+    /// Note that a member pins in a Kubo.
+    Kubo(KuboUse),
 }

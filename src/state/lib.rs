@@ -29,6 +29,7 @@ pub mod digest;
 mod family;
 pub mod formation;
 pub mod handovers;
+pub mod kubo_uses;
 mod links;
 mod machine;
 mod members;

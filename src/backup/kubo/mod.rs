@@ -58,13 +58,13 @@ pub struct ImportOptions {
 
 pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut Output) -> Outcome {
     older_boards::require(client, older_boards::KUBO_IMPORT)?;
-    let conditions: ImportConditions = client.ask(&Method::GET, "/kubo")?.0;
     let is_proxy = || {
         Error::invalid(
             "that address is a cluster's proxy, not Kubo: use the one that `ipfs config Addresses.API` shows",
         )
     };
     let source = block_on(kubo.id_unless_proxy())?.ok_or_else(is_proxy)?.id.to_string();
+    let conditions: ImportConditions = client.ask(&Method::GET, &format!("/kubo?source={source}"))?.0;
     let presumes_ended = options.was_node == Some(true) && conditions.lacks_record;
     let destination = Destination { client, source: &source, presumes_ended };
     // This fails while a board still uses that Kubo.

@@ -2,36 +2,42 @@
 //! import must not take them for the owner's. All calls block.
 //!
 //! The record is with the Raft data, because it holds for one membership only: to the next cluster, all of its pins
-//! would seem to have ended. A note in the peer's folder outlasts that data, and tells that a record is missing.
+//! would seem to have ended. It answers for a Kubo only if it covers every [use](KuboUse) of that Kubo. The cluster lists
+//! its members' uses, and a list in the peer's folder outlasts the cluster.
 
-use pinfold_base::error::{Context as _, Result};
-use pinfold_base::{durable, lookup};
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::{durable, lookup, random};
 use pinfold_peer::placement::leftovers::LeftoverList;
-use pinfold_state::store::{rotate, StateStore, Table};
+use pinfold_state::kubo_uses::{uses_of, KuboUse};
+use pinfold_state::store::{StateStore, Table};
 use pinfold_state::tree::{Lookup as _, Tree};
 use pinfold_state::version;
 use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use pinfold_tracker::{shared_node, TableReader};
+use serde::de::DeserializeOwned;
+use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const HAS_USED_KUBO: &str = "has-used-kubo";
+/// Has the id of the present use. Between two memberships it waits in the peer's folder.
 const USES_KUBO: &str = "uses-kubo";
-/// The present Kubo had pins when this peer joined, or first used it. They may be from an earlier installation on this board.
-const OLDER_PINS: &str = "older-pins-in-kubo";
+const OWN_USES: &str = "kubo-uses.json";
 const PINS: &str = "pins-in-kubo";
-/// Stands in for the record, for good: no later switch can tell who has made the pins of that time.
+/// The ids of the uses that the record covers.
+const RECORDED_USES: &str = "recorded-kubo-uses.json";
+/// An unknown Kubo has pins of peers that are in no record, and no later switch can tell who has made them.
 const UNRECORDED: &str = "unrecorded-pins-in-kubo";
 
-/// What a board knows of the pins that peers have left in its Kubo.
+/// What a board knows of the pins that peers have left in a Kubo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FormerPins {
-    /// As far as the board knows, it has never left a Kubo.
+    /// As far as the board knows, no peer has used it.
     None,
     Recorded,
     Unrecorded,
 }
 
+#[derive(Clone)]
 pub struct FormerKubo {
     home: PathBuf,
     data: PathBuf,
@@ -47,70 +53,88 @@ impl FormerKubo {
         FingerprintFile(self.data.join(PINS))
     }
 
-    pub(super) fn pins(&self) -> Result<FormerPins> {
-        Ok(if self.has_any(&[UNRECORDED])? || self.has_lost_track()? {
-            FormerPins::Unrecorded
-        } else if self.has_any(&[PINS])? {
-            FormerPins::Recorded
-        } else {
-            FormerPins::None
-        })
-    }
-
-    /// Call this at a start with Kubo. Returns whether a member uses Kubo for the first time.
-    pub fn note_use(&self, state: &Arc<dyn StateStore>) -> Result<bool> {
-        self.note_if_lost()?;
-        let is_first = !self.knows_of_kubo()? && would_have_noted(state)?;
-        create(&self.data.join(USES_KUBO))?;
-        create(&self.home.join(HAS_USED_KUBO))?;
-        Ok(is_first)
-    }
-
-    /// Call this if Kubo has pins when this peer joins a cluster, or first uses Kubo as a member.
-    pub fn note_older_pins(&self) -> Result<()> {
-        create(&self.data.join(OLDER_PINS))
-    }
-
-    /// Call this at a start with the embedded node, before the tracker runs.
-    pub fn record_if_switched(&self, state: &Arc<dyn StateStore>, has_store: bool) -> Result<()> {
-        self.note_if_lost()?;
-        let marker = self.data.join(USES_KUBO);
-        let is_marked = lookup::exists(&marker)?;
-        // A missing store is a lost disk, or the only sign that an older release has left of its use of Kubo.
-        if is_marked || !has_store && !would_have_noted(state)? {
-            if let Err(error) = self.write_record(state, is_marked) {
-                // The tracker is about to forget the pins that end, so a later start would record too few.
-                let _ = std::fs::rename(&marker, self.data.join(UNRECORDED));
-                return Err(error);
-            }
+    /// `kubo` is a peer id. Without one, the answer holds for all Kubos that this board has used.
+    pub(super) fn pins_in(&self, kubo: Option<&str>, tree: &Tree) -> Result<FormerPins> {
+        let (own, recorded) = (self.own_uses()?, self.recorded_uses()?);
+        let mut uses = kubo.map_or(Ok(Vec::new()), |kubo| uses_of(tree, kubo))?;
+        uses.extend(own.iter().filter(|own| kubo.is_none_or(|kubo| own.kubo == kubo)).map(|own| own.id));
+        if self.has_any(&[UNRECORDED])? || uses.iter().any(|id| !recorded.contains(id)) {
+            return Ok(FormerPins::Unrecorded);
         }
-        if self.knows_of_kubo()? {
-            create(&self.home.join(HAS_USED_KUBO))?;
-        }
-        if is_marked {
-            std::fs::remove_file(&marker).context(marker.display())?;
+        // A record of an older release, or of a use without pins, does not name its Kubo.
+        let names_its_kubos =
+            !recorded.is_empty() && recorded.iter().all(|id| own.iter().any(|own| own.id == *id));
+        let is_of_another = names_its_kubos && uses.is_empty();
+        Ok(if self.has_any(&[PINS])? && !is_of_another { FormerPins::Recorded } else { FormerPins::None })
+    }
+
+    /// Call this at a start with Kubo.
+    pub fn begin_use(&self) -> Result<()> {
+        self.resume_use()?;
+        if self.present_use()?.is_none() {
+            write(&self.data.join(USES_KUBO), &random::id()?)?;
         }
         Ok(())
     }
 
-    /// Call this once the leftovers have been listed, before the Raft data is set aside. A board that has pinned
-    /// nothing, such as a new one that joins a cluster, loses nothing with that data.
-    pub fn note_departure(&self) -> Result<()> {
-        let note = self.home.join(HAS_USED_KUBO);
-        if !self.knows_of_kubo()? {
+    /// Lists the present use, unless this peer has pinned nothing yet. `kubo` is the peer id of its Kubo.
+    pub(super) fn note_use(&self, kubo: &str, state: &dyn StateStore) -> Result<Option<KuboUse>> {
+        let Some(id) = self.present_use()? else { return Ok(None) };
+        let (mut own, mut present) = (self.own_uses()?, KuboUse { kubo: kubo.to_owned(), id });
+        if own.contains(&present) {
+            return Ok(Some(present));
+        }
+        if own.iter().any(|own| own.id == id) {
+            // The pins stay in the Kubo that this peer has left, even those that end from now on.
+            present.id = random::id()?;
+            write(&self.data.join(USES_KUBO), &present.id)?;
+        }
+        if state.scan(Table::Local, None, 1)?.is_empty() {
+            return Ok(None);
+        }
+        own.push(present.clone());
+        write(&self.home.join(OWN_USES), &own).map(|()| Some(present))
+    }
+
+    /// Call this at a start with the embedded node, before the tracker runs.
+    pub fn record_if_switched(&self, state: &Arc<dyn StateStore>, has_store: bool) -> Result<()> {
+        self.resume_use()?;
+        let marker = self.data.join(USES_KUBO);
+        let is_marked = lookup::exists(&marker)?;
+        // A missing store is a lost disk, or the only sign that a release before 0.32 has left of its use of Kubo.
+        if !is_marked && (has_store || Tree(state.clone()).speaks(version::SOURCE_IDENTITIES)?) {
             return Ok(());
         }
-        if self.has_any(&[PINS])? || self.has_other_pins()? {
-            return create(&note);
+        if let Err(error) = self.write_record(state, is_marked) {
+            // The tracker is about to forget the pins that end, so a later start would record too few.
+            let _ = std::fs::rename(&marker, self.data.join(UNRECORDED));
+            return Err(error);
         }
-        lookup::if_present(std::fs::remove_file(&note)).map(drop).context(note.display())
+        remove(&marker)
+    }
+
+    /// Call this once the leftovers have been listed, before the Raft data is set aside. That list accounts for the
+    /// pins so far, so the next membership continues the present use.
+    pub fn note_departure(&self) -> Result<()> {
+        self.present_use()?.map_or(Ok(()), |id| write(&self.home.join(USES_KUBO), &id))
+    }
+
+    fn resume_use(&self) -> Result<()> {
+        let waiting = self.home.join(USES_KUBO);
+        let Some(id) = read::<Option<u64>>(&waiting)? else { return Ok(()) };
+        write(&self.data.join(USES_KUBO), &id)?;
+        remove(&waiting)
     }
 
     fn write_record(&self, state: &Arc<dyn StateStore>, is_marked: bool) -> Result<()> {
-        let file = self.record();
+        let (file, present) = (self.record(), self.present_use()?);
         if self.has_other_pins()? {
-            create(&self.data.join(UNRECORDED))?;
-            return file.remove_durably();
+            // A listed use that the record does not cover says as much, and names its Kubo.
+            if !self.own_uses()?.iter().any(|own| Some(own.id) == present) {
+                durable::write_private(&self.data.join(UNRECORDED), b"")?;
+                file.remove_durably()?;
+            }
+            return Ok(());
         }
         let (mut keys, mut records) = (file.read()?, TableReader::new(state.clone(), Table::Local));
         while let Some((key, _)) = records.next_row()? {
@@ -122,39 +146,25 @@ impl FormerKubo {
             keys.dedup();
             file.replace(&keys)?;
         }
-        Ok(())
+        let Some(id) = present else { return Ok(()) };
+        write(&self.data.join(RECORDED_USES), &[self.recorded_uses()?, vec![id]].concat())
     }
 
     /// Whether another member, or this peer in a former membership, has pinned in the Kubo too. A record would mislead.
     fn has_other_pins(&self) -> Result<bool> {
-        Ok(self.has_any(&[UNRECORDED, OLDER_PINS, shared_node::FILE])?
-            || LeftoverList::in_folder(&self.home).exists()?)
+        Ok(self.has_any(&[UNRECORDED, shared_node::FILE])? || LeftoverList::in_folder(&self.home).exists()?)
     }
 
-    /// Whether the Raft data is younger than this board's use of Kubo.
-    fn has_lost_track(&self) -> Result<bool> {
-        // Releases before 0.34 wrote no note, so only the data that they have set aside can tell.
-        for number in 0.. {
-            let old = rotate::old_name(&self.data, number);
-            if !lookup::exists(&old)? {
-                break;
-            }
-            if FormerKubo::new(&self.home, &old).has_any(&[PINS, UNRECORDED])? {
-                return Ok(true);
-            }
-        }
-        Ok(lookup::exists(&self.home.join(HAS_USED_KUBO))? && !self.knows_of_kubo()?)
+    fn present_use(&self) -> Result<Option<u64>> {
+        read(&self.data.join(USES_KUBO))
     }
 
-    fn knows_of_kubo(&self) -> Result<bool> {
-        self.has_any(&[USES_KUBO, PINS, UNRECORDED])
+    fn own_uses(&self) -> Result<Vec<KuboUse>> {
+        read(&self.home.join(OWN_USES))
     }
 
-    fn note_if_lost(&self) -> Result<()> {
-        if self.has_lost_track()? {
-            create(&self.data.join(UNRECORDED))?;
-        }
-        Ok(())
+    fn recorded_uses(&self) -> Result<Vec<u64>> {
+        read(&self.data.join(RECORDED_USES))
     }
 
     fn has_any(&self, names: &[&str]) -> Result<bool> {
@@ -162,34 +172,57 @@ impl FormerKubo {
     }
 }
 
-/// Whether this member has run 0.32 or later, which notes every use of Kubo.
-fn would_have_noted(state: &Arc<dyn StateStore>) -> Result<bool> {
-    Tree(state.clone()).speaks(version::SOURCE_IDENTITIES)
+/// A missing file has the default value, and so has the empty marker of 0.32 and 0.33.
+fn read<T: DeserializeOwned + Default>(file: &Path) -> Result<T> {
+    let bytes = lookup::if_present(std::fs::read(file)).context(file.display())?;
+    let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(T::default()) };
+    serde_json::from_slice(&bytes).map_err(|error| {
+        Error::corrupt(format!("{} is damaged ({error}): delete it, and restart the peer", file.display()))
+    })
 }
 
-fn create(note: &Path) -> Result<()> {
-    if !lookup::exists(note)? {
-        durable::write_private(note, b"")?;
-    }
-    Ok(())
+fn write(file: &Path, value: &impl Serialize) -> Result<()> {
+    durable::write_private(file, serde_json::json!(value).to_string().as_bytes())
+}
+
+fn remove(file: &Path) -> Result<()> {
+    lookup::if_present(std::fs::remove_file(file)).context(file.display())?;
+    durable::sync_folder(durable::folder_of(file))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use pinfold_state::store::memory::MemoryState;
+    use pinfold_state::store::WriteBatch;
+    use pinfold_state::{Applied, Command, StateMachine};
 
-    /// What a board knows after these steps.
-    fn after(steps: &str) -> FormerPins {
+    /// What a board knows of the Kubos A and B after these steps. "A" is a run with that Kubo, in which the peer has a pin.
+    fn after(steps: &str) -> [FormerPins; 2] {
         let folder = tempfile::tempdir().unwrap();
         let (home, data) = (folder.path(), folder.path().join("raft"));
         let (kubo, state) =
             (FormerKubo::new(home, &data), Arc::new(MemoryState::new()) as Arc<dyn StateStore>);
         let (leftovers, mut has_store) = (home.join("leftovers.ndjson"), false);
+        let mut machine = StateMachine::open(state.clone()).unwrap();
         for step in steps.split(", ") {
             std::fs::create_dir_all(&data).unwrap();
             match step {
-                "kubo" => drop(kubo.note_use(&state).unwrap()),
+                "A" | "B" => {
+                    let pin = (Table::Local, b"pin".to_vec(), Some(Vec::new()));
+                    state.write(WriteBatch::new(vec![pin], None)).unwrap();
+                    kubo.begin_use().unwrap();
+                    kubo.note_use(step, &*state).unwrap().unwrap();
+                }
+                "A without pins" => {
+                    kubo.begin_use().unwrap();
+                    assert_eq!(kubo.note_use("A", &*state), Ok(None));
+                }
+                "older release" => std::fs::write(data.join(USES_KUBO), b"").unwrap(),
+                "another peer on A" => {
+                    let note = Command::Kubo(KuboUse { kubo: "A".into(), id: 1 }).encode();
+                    machine.apply_entry(Applied { index: 1, term: 1 }, &note).unwrap().0.unwrap();
+                }
                 "embedded" => {
                     kubo.record_if_switched(&state, std::mem::replace(&mut has_store, true)).unwrap()
                 }
@@ -201,9 +234,6 @@ mod tests {
                 "share" => std::fs::write(data.join(shared_node::FILE), b"").unwrap(),
                 "list leftovers" => std::fs::write(&leftovers, b"").unwrap(),
                 "settle" => std::fs::remove_file(&leftovers).unwrap(),
-                "older release" => std::fs::remove_file(home.join(HAS_USED_KUBO)).unwrap(),
-                "join beside pins" => kubo.note_older_pins().unwrap(),
-                "set aside" => drop(rotate::rotate(&data, 6).unwrap()),
                 "lose data" => std::fs::remove_dir_all(&data).unwrap(),
                 "leave" => {
                     kubo.note_departure().unwrap();
@@ -212,56 +242,59 @@ mod tests {
                 other => panic!("there is no step {other}"),
             }
         }
-        let pins = kubo.pins().unwrap();
-        assert_eq!(data.join(PINS).exists(), pins == FormerPins::Recorded, "{steps}");
-        pins
+        let [a, b, any] =
+            [Some("A"), Some("B"), None].map(|id| kubo.pins_in(id, &Tree(state.clone())).unwrap());
+        assert!(a == any || steps.contains('B') || steps.contains("another"), "{steps}");
+        [a, b]
     }
 
     #[test]
-    fn a_board_that_has_left_no_kubo_knows_of_no_pins_there() {
-        for steps in [
-            "embedded",
-            "kubo",
-            "embedded, list leftovers, leave, embedded",
-            "kubo, leave, embedded",
-            "kubo, join beside pins",
-        ] {
-            assert_eq!(after(steps), FormerPins::None, "{steps}");
+    fn a_board_that_has_pinned_in_no_kubo_knows_of_no_pins_there() {
+        for steps in ["A without pins", "A without pins, lose data", "list leftovers, leave"] {
+            assert_eq!(after(steps), [FormerPins::None; 2], "{steps}");
         }
     }
 
     #[test]
-    fn a_switch_within_one_membership_is_recorded() {
+    fn a_record_answers_for_its_own_kubo_only() {
         for steps in [
-            "kubo, embedded, embedded",
-            "embedded, kubo, embedded, kubo, embedded",
-            "kubo, leave, kubo, embedded",
+            "A, embedded, embedded",
+            "embedded, A, A, embedded, A, embedded",
+            "A without pins, leave, A, embedded",
+            "A, list leftovers, leave, A, settle, embedded",
+            "older release, A, embedded",
         ] {
-            assert_eq!(after(steps), FormerPins::Recorded, "{steps}");
+            assert_eq!(after(steps), [FormerPins::Recorded, FormerPins::None], "{steps}");
         }
+        assert_eq!(after("A, embedded, B, embedded"), [FormerPins::Recorded; 2]);
+        assert_eq!(after("A, B, embedded"), [FormerPins::Unrecorded, FormerPins::Recorded]);
+    }
+
+    #[test]
+    fn what_names_no_kubo_holds_for_all() {
+        assert_eq!(after("older release, embedded"), [FormerPins::Recorded; 2]);
+        assert_eq!(after("older release, share, embedded"), [FormerPins::Unrecorded; 2]);
+        assert_eq!(after("A, failed switch, embedded"), [FormerPins::Unrecorded; 2]);
     }
 
     #[test]
     fn there_is_never_again_a_record_of_a_kubo_that_has_other_pins_of_peers() {
         for steps in [
-            "kubo, share, embedded",
-            "kubo, share, leave",
-            "kubo, embedded, kubo, share, embedded",
-            "kubo, list leftovers, leave, kubo, embedded, settle",
-            "kubo, list leftovers, leave, kubo, settle",
-            "embedded, kubo, list leftovers, leave, embedded, settle",
-            "kubo, embedded, leave",
-            "kubo, embedded, kubo, leave",
-            "kubo, embedded, lose data",
-            "kubo, lose data",
-            "kubo, failed switch",
-            "kubo, join beside pins",
-            "kubo, embedded, older release, set aside, set aside",
-            "kubo, embedded, older release, leave",
-            "kubo, embedded, older release, embedded, lose data",
+            "A, share, embedded",
+            "A, embedded, A, share, embedded",
+            "A, list leftovers, leave, A, embedded, settle",
+            "embedded, A, list leftovers, leave, embedded, settle",
+            "A, embedded, leave",
+            "A, embedded, A, leave",
+            "A, embedded, lose data",
+            "A, lose data",
+            "A, B",
+            "another peer on A",
         ] {
-            for then in ["embedded", "kubo, embedded", "leave, embedded", "kubo, leave, kubo, embedded"] {
-                assert_eq!(after(&format!("{steps}, {then}")), FormerPins::Unrecorded, "{steps}, {then}");
+            for then in ["embedded", "A, embedded", "leave, embedded", "A, leave, A, embedded"] {
+                let [used, other] = after(&format!("{steps}, {then}"));
+                assert_eq!(used, FormerPins::Unrecorded, "{steps}, {then}");
+                assert!(other != FormerPins::Unrecorded || steps.contains('B'), "{steps}, {then}");
             }
         }
     }

@@ -21,10 +21,10 @@ pub struct ImportConditions {
     pub is_on_board: bool,
     /// Of each board that has answered.
     pub free_bytes: Vec<u64>,
-    /// This board does not know what it had pinned in a former Kubo.
+    /// This board does not know what peers had pinned in that Kubo.
     #[serde(default)]
     pub lacks_record: bool,
-    /// This board has had a Kubo with pins of peers that it could not record.
+    /// Peers have pinned in that Kubo, or may have, and this board has no record of it.
     #[serde(default)]
     pub has_unrecorded: bool,
 }
@@ -70,18 +70,19 @@ pub struct PinFinding {
 }
 
 impl BackupService {
-    fn former_kubo(&self) -> FormerKubo {
+    pub(super) fn former_kubo(&self) -> FormerKubo {
         let settings = &self.local.settings;
         FormerKubo::new(settings.folder.path(), durable::folder_of(&settings.drained_file))
     }
 
+    /// `source` is the Kubo's peer id. Commands before 0.34 do not send it.
     #[boxed]
-    pub async fn import_conditions(&self, by: &Principal) -> Result<ImportConditions> {
+    pub async fn import_conditions(&self, by: &Principal, source: Option<&str>) -> Result<ImportConditions> {
         self.local.catch_up().await?;
         self.local.consensus().check_version(version::KUBO_IMPORT)?;
         let stores = self.placement.stores().await.into_iter().filter(|store| store.limit > 0);
-        let kubo = self.former_kubo();
-        let former = runtime::unblock(move || kubo.pins()).await?;
+        let (kubo, source, tree) = (self.former_kubo(), source.map(str::to_owned), self.local.tree());
+        let former = runtime::unblock(move || kubo.pins_in(source.as_deref(), &tree)).await?;
         Ok(ImportConditions {
             lacks_record: former != FormerPins::Recorded,
             has_unrecorded: former == FormerPins::Unrecorded,

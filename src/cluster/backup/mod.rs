@@ -12,7 +12,7 @@
 //! | `totals` | whether a restored folder has the files of the saved one |
 //! | `accounts` | restoring users, tokens, keys and public marks |
 //! | `finish` | releasing the pins that turned out not to be needed |
-//! | `kubo`, `former_kubo` | what the cluster has of a Kubo's content; what this peer had pinned there |
+//! | `kubo`, `former_kubo`, `kubo_use` | what the cluster has of a Kubo's content; what this peer had pinned there; that it pins there |
 //!
 //! A restore only adds, so it can be repeated. It must never hand out a secret that was not asked for.
 
@@ -22,6 +22,7 @@ mod finish;
 mod format;
 pub mod former_kubo;
 pub mod kubo;
+mod kubo_use;
 mod links;
 mod pins;
 mod placement;

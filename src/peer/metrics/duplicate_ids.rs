@@ -59,7 +59,7 @@ impl MetricsService {
     }
 
     /// The id of our IPFS node, from our last ping.
-    pub(crate) fn own_node(&self) -> String {
+    pub fn own_node(&self) -> String {
         self.readings.lock().last_ping(&self.local.me).map(|ping| ping.ipfs_id).unwrap_or_default()
     }
 }

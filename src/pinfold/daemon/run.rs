@@ -293,7 +293,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         around.clone(),
     );
     known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
-    let is_new_to_kubo = kubo_notes::note_kind_of_node(&config, &folder, &state).await;
+    kubo_notes::note_kind_of_node(&config, &folder, &state).await;
     let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
     ipfs.set_wanted_content(Arc::new(NotYetKnown));
     if state.applied().index == 0 && log_end.index == 0 {
@@ -320,9 +320,6 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     name::settle(&mut config, &folder, name)?;
     prepared.entered(&folder)?;
     let joined = matches!(begin, StartMode::Join { .. });
-    if joined || is_new_to_kubo {
-        kubo_notes::note_older_pins(&config, &folder, &*ipfs).await;
-    }
     let rpc_transport = RpcTransport::new(rpc.clone());
     let consensus = Consensus::start(
         build::consensus(&config, &identity),

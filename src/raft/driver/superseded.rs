@@ -121,6 +121,7 @@ fn is_user_change(data: &[u8]) -> bool {
                 | Command::Formation(_)
                 | Command::Pin(PinChange::Move(_))
                 | Command::Timer(_)
-                | Command::Handover(_))
+                | Command::Handover(_)
+                | Command::Kubo(_))
         )
 }

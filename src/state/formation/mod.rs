@@ -79,6 +79,7 @@ fn is_housekeeping(command: &Command) -> bool {
         | Command::Version(_)
         | Command::Formation(_)
         | Command::Handover(_)
+        | Command::Kubo(_)
         | Command::Audit(_)
         | Command::Trust(TrustChange::MembershipKey(_))
         | Command::Timer(TimerChange::SaveUptimes(_))

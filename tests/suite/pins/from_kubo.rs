@@ -1,6 +1,6 @@
 //! `pin import --from-kubo`, with a real Kubo.
 
-use crate::support::cluster::{pinfold, Cluster, Peer};
+use crate::support::cluster::{pinfold, Cluster, Peer, SECRET};
 use crate::support::damage::overwrite;
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
@@ -39,6 +39,35 @@ fn add_files(kubo: &KuboDaemon, folder: &str, path: &str) -> String {
     let cid = kubo.ok(&["add", "-Qr", "--pin=false", "--cid-version=1", folder]);
     kubo.ok(&["files", "cp", &format!("/ipfs/{cid}"), path]);
     cid
+}
+
+fn beside(kubo: &KuboDaemon) -> Value {
+    json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } })
+}
+
+fn embedded() -> Value {
+    json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } })
+}
+
+fn switch(board: &mut Peer, node: &Value) {
+    board.stop();
+    board.edit(|config| config["ipfs_connector"] = node.clone());
+    board.start(&["daemon"]);
+}
+
+/// Waits until this board knows that a peer pins in that Kubo.
+fn wait_for_use(board: &Peer, kubo: &KuboDaemon) {
+    let route = format!("/kubo?source={}", kubo.ok(&["id", "-f", "<id>"]));
+    becomes(true, || board.json("GET", &route)["has_unrecorded"] == true);
+}
+
+/// With `--former-node=yes`, the import leaves this pin behind. Without the flag, it asks.
+fn assert_doubts(board: &Peer, kubo: &KuboDaemon, cid: &String) {
+    let said = import(board, kubo, &[]).1;
+    assert!(said.contains("add --former-node=yes"), "{said}");
+    let (code, said) = import(board, kubo, &["--former-node=yes"]);
+    assert!(code == 1 && said.contains(&format!("not moved: pin {cid}")), "{said}");
+    assert!(!board.pinned_cids().contains(cid));
 }
 
 fn record(board: &Peer, cid: &str) -> Value {
@@ -129,7 +158,7 @@ fn a_board_that_leaves_its_kubo_keeps_its_files_as_files() {
     let mut cluster = Cluster::with(1, |_, config| {
         open_to_users(config);
         config["api"]["ipfsproxy"]["node_multiaddress"] = json!(kubo.api.to_string());
-        config["ipfs_connector"] = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } })
+        config["ipfs_connector"] = beside(&kubo);
     });
     let board = &mut cluster.peers[0];
     let (diary, own) = (board.put("diary", "dear diary"), kubo.add(b"pinned by hand", &[]));
@@ -140,11 +169,7 @@ fn a_board_that_leaves_its_kubo_keeps_its_files_as_files() {
     assert!(import(board, &kubo, &[]).1.contains("is still the IPFS node of"));
     board.refuses(&["pin", "import", "--from-kubo", &board.proxy().to_string()], "a cluster's proxy");
 
-    board.stop();
-    board.edit(|config| {
-        config["ipfs_connector"] = json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } })
-    });
-    board.start(&["daemon"]);
+    switch(board, &embedded());
     assert!(import(board, &kubo, &[]).1.contains("--former-node=yes"));
     import_all(board, &kubo, &["--former-node=yes"]);
     assert_eq!(board.read("diary"), "dear diary");
@@ -330,37 +355,27 @@ fn a_board_that_shares_everything_counts_while_it_is_off() {
 #[ignore = "slow: CPU time"]
 fn a_board_that_had_leftovers_in_its_kubo_is_asked_before_an_import() {
     let Some(kubo) = offline_kubo() else { return };
-    let beside = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
-    let embedded = json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } });
-    let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside.clone());
+    let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside(&kubo));
     let board = &mut cluster.peers[0];
     let diary = board.put("diary", "dear diary");
     board.wait_status(&diary, "pinned", 1);
     board.stop();
     board.does(&["state", "cleanup", "--force"]);
-    for node in [&beside, &embedded, &beside, &embedded] {
-        board.edit(|config| config["ipfs_connector"] = node.clone());
-        board.start(&["daemon"]);
-        if node == &embedded {
-            let said = import(board, &kubo, &[]).1;
-            assert!(said.contains("add --former-node=yes"), "{said}");
-            assert!(import(board, &kubo, &["--former-node=yes"])
-                .1
-                .contains(&format!("not moved: pin {diary}")));
-            assert!(!board.pinned_cids().contains(&diary));
-            // As the guide says: an unpin that is still pending at a switch back is carried out in Kubo.
-            crate::support::files::becomes("", || board.does(&["status"]));
-        }
-        board.stop();
+    board.start(&["daemon"]);
+    for _ in 0..2 {
+        switch(board, &embedded());
+        assert_doubts(board, &kubo, &diary);
+        // As the guide says: an unpin that is still pending at a switch back is carried out in Kubo.
+        becomes("", || board.does(&["status"]));
+        switch(board, &beside(&kubo));
     }
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_board_that_has_lost_its_record_with_its_membership_is_asked_before_an_import() {
-    let Some(kubo) = offline_kubo() else { return };
-    let beside = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
-    let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside.clone());
+fn a_board_that_has_lost_its_record_with_its_membership_doubts_that_kubo_only() {
+    let (Some(kubo), Some(unrelated)) = (offline_kubo(), offline_kubo()) else { return };
+    let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside(&kubo));
     let board = &mut cluster.peers[0];
     // Leaving a cluster in which it has pinned nothing costs a board no record.
     board.stop();
@@ -368,11 +383,8 @@ fn a_board_that_has_lost_its_record_with_its_membership_is_asked_before_an_impor
     board.start(&["daemon"]);
     let diary = board.put("diary", "dear diary");
     board.wait_status(&diary, "pinned", 1);
-    board.stop();
-    board.edit(|config| {
-        config["ipfs_connector"] = json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } })
-    });
-    board.start(&["daemon"]);
+    wait_for_use(board, &kubo);
+    switch(board, &embedded());
     board.runs("rm diary; removed --empty");
     becomes(false, || board.pinned_cids().contains(&diary));
     assert!(import_all(board, &kubo, &["--former-node=yes"]).contains("Not pinned again: 1 pin"));
@@ -380,63 +392,59 @@ fn a_board_that_has_lost_its_record_with_its_membership_is_asked_before_an_impor
     board.stop();
     board.does(&["state", "cleanup", "--force"]);
     board.start(&["daemon"]);
-    let said = import(board, &kubo, &[]).1;
-    assert!(said.contains("add --former-node=yes"), "{said}");
-    let (code, said) = import(board, &kubo, &["--former-node=yes"]);
-    assert!(code == 1 && said.contains(&format!("not moved: pin {diary}")), "{said}");
-    assert!(!board.pinned_cids().contains(&diary));
+    assert_doubts(board, &kubo, &diary);
+    let own = unrelated.add(b"pinned by hand", &[]);
+    import_all(board, &unrelated, &[]);
     import_all(board, &kubo, &["--former-node=no"]);
-    assert!(board.pinned_cids().contains(&diary));
+    assert_eq!([&diary, &own].map(|cid| board.pinned_cids().contains(cid)), [true; 2]);
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn only_a_board_that_has_seen_every_pin_arrive_in_its_kubo_has_a_record() {
-    let (Some(used), Some(new)) = (offline_kubo(), offline_kubo()) else { return };
-    // As from a membership of which the board's new card knows nothing.
-    let diary = used.add(b"dear diary", &[]);
-    let mut cluster = Cluster::with(3, |number, config| {
-        if let Some(kubo) = [None, Some(&used), Some(&new)][number] {
-            config["ipfs_connector"] = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
-        }
-    });
-    let file = cluster.peers[0].put("file", "a file");
-    cluster.peers[0].wait_status(&file, "pinned", 3);
-    for (number, board) in cluster.peers.iter_mut().enumerate() {
-        board.stop();
-        if number == 0 {
-            // Giving up a disk is no switch.
-            std::fs::remove_file(board.folder.join("ipfs-store.json")).expect("removed");
-        } else {
-            let embedded = json!({ "embedded": { "listen_multiaddress": "/ip4/127.0.0.1/tcp/0" } });
-            board.edit(|config| config["ipfs_connector"] = embedded.clone());
-        }
-        board.start(&["daemon"]);
+fn only_a_board_that_has_seen_every_pin_of_a_peer_arrive_in_a_kubo_has_a_record() {
+    let (Some(used), Some(other)) = (offline_kubo(), offline_kubo()) else { return };
+    let own = other.add(b"pinned by hand", &[]);
+    let nodes = [embedded(), beside(&used), beside(&other)];
+    let mut cluster = Cluster::with(3, |number, config| config["ipfs_connector"] = nodes[number].clone());
+    let new_card = cluster.path("new");
+    let [first, second, third] = &mut cluster.peers[..] else { unreachable!() };
+    let diary = first.put("diary", "dear diary");
+    first.wait_status(&diary, "pinned", 3);
+    wait_for_use(first, &used);
+    wait_for_use(first, &other);
+    switch(third, &embedded());
+    third.wait_candidates(3);
+
+    // The second board's card is lost, and its Kubo stays.
+    second.stop();
+    first.runs("peers rm p1; rm diary; removed --empty");
+    becomes([false; 2], || [&*first, &*third].map(|board| board.pinned_cids().contains(&diary)));
+    *second = Peer::init(new_card, "new", SECRET);
+    second.edit(|config| config["ipfs_connector"] = beside(&used));
+    second.start(&["daemon", "--bootstrap", &first.address()]);
+    first.wait_voters(3);
+    switch(second, &embedded());
+    for board in [&*first, second, third] {
         board.wait_candidates(3);
+        assert_doubts(board, &used, &diary);
     }
-    for board in &cluster.peers[..2] {
-        let (code, said) = import(board, &used, &["--former-node=yes"]);
-        assert!(code == 1 && said.contains(&format!("not moved: pin {diary}")), "{said}");
-    }
-    let own = new.add(b"pinned by hand", &[]);
-    import_all(&cluster.peers[2], &new, &["--former-node=yes"]);
-    assert_eq!([&diary, &own].map(|cid| cluster.peers[2].pinned_cids().contains(cid)), [false, true]);
+
+    // The owner's pins were there before the third board joined.
+    import_all(third, &other, &["--former-node=yes"]);
+    assert_eq!([&diary, &own].map(|cid| third.pinned_cids().contains(cid)), [false, true]);
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_member_that_moves_to_a_kubo_with_pins_keeps_no_record() {
+fn giving_up_a_disk_is_no_switch_from_kubo() {
     let Some(kubo) = offline_kubo() else { return };
     let diary = kubo.add(b"dear diary", &[]);
     let mut cluster = Cluster::of(1);
     let board = &mut cluster.peers[0];
-    board.put("file", "a file");
-    let embedded = board.config()["ipfs_connector"].take();
-    for node in [json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } }), embedded] {
-        board.stop();
-        board.edit(|config| config["ipfs_connector"] = node.clone());
-        board.start(&["daemon"]);
-    }
+    board.wait_status(&board.put("file", "a file"), "pinned", 1);
+    board.stop();
+    std::fs::remove_file(board.folder.join("ipfs-store.json")).expect("removed");
+    board.start(&["daemon"]);
     let (code, said) = import(board, &kubo, &["--former-node=yes"]);
     assert!(code == 1 && said.contains(&format!("not moved: pin {diary}")), "{said}");
 }
