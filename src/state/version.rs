@@ -120,8 +120,8 @@ pub const SOURCE_IDENTITIES: u16 = 27;
 pub const HIDDEN_GARBAGE: u16 = 28;
 
 /// From this version on, a file that leaves its folder's pin keeps the private mark although a plain pin, a request or
-/// a share link has the same content. A direct pin loses its public mark when a file makes it recursive, and members
-/// note [which Kubos they use](super::kubo_uses).
+/// a share link has the same content. A direct pin gets a private mark when a private file makes it recursive, and
+/// members note [which Kubos they use](super::kubo_uses).
 pub const SPLIT_MARKS: u16 = 29;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they

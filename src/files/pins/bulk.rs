@@ -386,10 +386,8 @@ impl FileService {
             };
             let cid = pin.cid;
             let new = existing.is_none();
-            // The line only provides the pin for the file entries that follow it. A public direct pin must become
-            // recursive through those entries, which ends its mark.
-            let serves_files = |old: &Pin| old.mode == PinMode::Recursive || old.mark() == Some(true);
-            if is_for_files && existing.as_ref().is_some_and(serves_files) {
+            // The line only provides the pin for the file entries that follow it. Those make a direct pin recursive.
+            if is_for_files && existing.is_some() {
                 checked.summary.unchanged += 1;
                 continue;
             }
@@ -420,6 +418,8 @@ impl FileService {
                     && (has_mode || !options.keep.mode)
                 {
                     kept.mode = PinMode::Recursive;
+                    // What the direct pin has shared is only the first block.
+                    kept.set_mark(pin.private_mark().or(old.mark()));
                     if !pin.origins.is_empty() {
                         kept.origins.clone_from(&pin.origins);
                     }

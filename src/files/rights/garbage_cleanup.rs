@@ -8,7 +8,9 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::principal::Principal;
-use pinfold_state::tree::{hidden_garbage, is_common, Node, Op, OpBatch, StoredCid, ROOT};
+use pinfold_state::tree::{
+    hidden_garbage, is_common, Node, Op, OpBatch, RestoreLookup as _, StoredCid, FIRST_IMPORT_ID, ROOT,
+};
 use pinfold_state::Command;
 use std::sync::Arc;
 
@@ -45,6 +47,10 @@ impl Files {
             // A board that is off may still have the blocks.
             if answers.len() < local.holder_ids().len() {
                 return Ok(());
+            }
+            // An import lists hashes before it sends their blocks.
+            if self.tree.restores()?.iter().any(|(id, _)| *id >= FIRST_IMPORT_ID) {
+                continue;
             }
             let is_gone = |n: &usize| answers.iter().all(|has| has.get(*n) == Some(&false));
             let gone = (0..page.len()).filter(is_gone);

@@ -32,6 +32,8 @@ pub(super) struct TreeEditor<'d> {
     pub(super) dirty_pins: BTreeMap<Cid, bool>,
     /// Of these, the ones that were pinned again.
     pub(super) announced: BTreeSet<Cid>,
+    /// The ones that were direct pins before this command.
+    pub(super) deepened: BTreeSet<Cid>,
     /// The ones whose added entry was unpinned.
     pub(super) relabelled: BTreeSet<Cid>,
     /// The ones whose added entry has expired.
@@ -78,6 +80,7 @@ impl<'d> TreeEditor<'d> {
             events: Vec::new(),
             dirty_pins: BTreeMap::new(),
             announced: BTreeSet::new(),
+            deepened: BTreeSet::new(),
             relabelled: BTreeSet::new(),
             expired: BTreeSet::new(),
             sizes: BTreeMap::new(),

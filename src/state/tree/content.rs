@@ -6,7 +6,7 @@
 
 use super::apply::{refuse, TreeEditor};
 use super::{
-    is_common, rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
+    is_common, rows, Bundle, Claim, EntryId, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
     RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
@@ -44,7 +44,7 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
     part
 }
 
-/// Most entries that [`inherits_mark`] looks at. It runs for each file of a split, while the log is applied.
+/// Most entries that [`has_common_user`] looks at. It runs for each file of a split, while the log is applied.
 const SEARCHED_USERS: usize = 32;
 
 /// Whether a file that leaves its folder's pin takes that pin's private mark along. It does not if a common folder has
@@ -55,19 +55,25 @@ pub fn inherits_mark(state: &impl Lookup, known: Option<&Pin>) -> Result<bool, E
     if spares_other_claims && pin.has_open_claim() {
         return Ok(false);
     }
-    let is_spared = |path: &NodePath| path.area() == ROOT || spares_other_claims && path.area() == LINKED;
-    if pin.private_mark().is_some() {
-        return Ok(true);
-    }
-    for id in state.users(&pin.cid, None, SEARCHED_USERS)? {
-        let Some(path) = state.path_to(id)?.filter(is_spared) else {
+    let areas: &[EntryId] = if spares_other_claims { &[ROOT, LINKED] } else { &[ROOT] };
+    Ok(pin.private_mark().is_some() || !has_common_user(state, &pin.cid, areas)?)
+}
+
+/// Whether a common folder has a pin's content, and the claim of its files has no private mark.
+fn is_for_everybody(state: &impl Lookup, cid: &Cid, files: Option<ClaimShare>) -> Result<bool, Error> {
+    Ok(files.is_some_and(|files| files.public != Some(false)) && has_common_user(state, cid, &[ROOT])?)
+}
+
+fn has_common_user(state: &impl Lookup, cid: &Cid, areas: &[EntryId]) -> Result<bool, Error> {
+    for id in state.users(cid, None, SEARCHED_USERS)? {
+        let Some(path) = state.path_to(id)?.filter(|path| areas.contains(&path.area())) else {
             continue;
         };
         if is_common(state.access(&path)?.as_ref()) {
-            return Ok(false);
+            return Ok(true);
         }
     }
-    Ok(true)
+    Ok(false)
 }
 
 impl TreeEditor<'_> {
@@ -135,11 +141,10 @@ impl TreeEditor<'_> {
         self.invalidate_review()?;
         claims.shares.files = Some(ClaimShare::joined(claims.shares.files, ClaimShare::of(&new)));
         claims.add_holders(&new.allocations);
-        // The mark was given to the first block, and the file may be private. A raw block is all of its content.
+        // A raw block is all of its content.
         let grows = claims.record.mode == PinMode::Direct && new.cid.codec() != super::hidden_garbage::RAW;
         if grows && self.txn.speaks(version::SPLIT_MARKS)? {
-            claims.shares.pin =
-                claims.shares.pin.map(|share| ClaimShare { public: claims.record.private_mark(), ..share });
+            self.deepened.insert(new.cid);
         }
         claims.record.mode = PinMode::Recursive;
         if !new.origins.is_empty() {
@@ -327,6 +332,11 @@ impl TreeEditor<'_> {
             if self.txn.restore_claim(&cid)?.is_none() && !self.txn.needs(&cid)? {
                 claims.shares.files = None;
             }
+            // The plain pin was for one block. From now on it keeps all of the content, and may outlast the entry.
+            if self.deepened.contains(&cid) && !is_for_everybody(&*self.txn, &cid, claims.shares.files)? {
+                claims.shares.pin =
+                    claims.shares.pin.map(|share| ClaimShare { public: Some(false), ..share });
+            }
             claims.needs_label = self.relabelled.contains(&cid);
             let before = claims.record.clone();
             match claims.store(self.txn)? {
@@ -360,7 +370,7 @@ impl TreeEditor<'_> {
         Ok(())
     }
 
-    pub(super) fn indexed(&self, id: super::EntryId) -> ApplyResult<NodePath> {
+    pub(super) fn indexed(&self, id: EntryId) -> ApplyResult<NodePath> {
         Ok(self
             .txn
             .path_to(id)?

@@ -9,7 +9,7 @@ use super::{
     Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
     RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
 };
-use crate::{Pin, PinReader};
+use crate::{Pin, PinMode, PinReader};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{json, PinJson};
@@ -117,7 +117,9 @@ impl EntryRecord {
         let mut ops = Vec::new();
         for (at, cid) in self.owns.iter().take(2).enumerate() {
             let is_imported = |pin: Pin| {
-                !pin.only_requested && self.pinned.get(at).is_none_or(|then| *then == pin.timestamp.secs)
+                !pin.only_requested
+                    && pin.mode == PinMode::Recursive
+                    && self.pinned.get(at).is_none_or(|then| *then == pin.timestamp.secs)
             };
             // The import creates no plain pin for a CID that already has entries.
             if pins.get(&cid.0)?.is_some_and(is_imported) && !tree.needs(&cid.0)? {

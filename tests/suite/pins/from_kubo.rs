@@ -4,7 +4,7 @@ use crate::support::cluster::{pinfold, Cluster, Peer, SECRET};
 use crate::support::damage::overwrite;
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
-use crate::support::logins::open_to_users;
+use crate::support::logins::{open_to_users, Login};
 use crate::support::public::{boards, Stranger};
 use serde_json::{json, Value};
 
@@ -447,4 +447,49 @@ fn giving_up_a_disk_is_no_switch_from_kubo() {
     board.start(&["daemon"]);
     let (code, said) = import(board, &kubo, &["--former-node=yes"]);
     assert!(code == 1 && said.contains(&format!("not moved: pin {diary}")), "{said}");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_record_outlasts_a_state_import_and_a_direct_pin_does_not_publish_a_deleted_file() {
+    let Some(kubo) = offline_kubo() else { return };
+    let own = kubo.add(b"pinned by hand", &[]);
+    let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside(&kubo));
+    let list = cluster.path("list");
+    let board = &mut cluster.peers[0];
+    let diary = board.add_bytes("diary", "dear diary", &["--chunker=size-2"]);
+    board.wait_status(&diary, "pinned", 1);
+    wait_for_use(board, &kubo);
+    board.stop();
+    std::fs::write(&list, board.does(&["state", "export"])).expect("written");
+    board.does(&["state", "import", "--force", list.to_str().expect("UTF-8")]);
+    board.start(&["daemon"]);
+    board.wait_status(&diary, "pinned", 1);
+    switch(board, &embedded());
+
+    board.runs("rm diary; removed --empty");
+    becomes(false, || board.pinned_cids().contains(&diary));
+    board.add_bytes("diary", "dear diary", &["--chunker=size-2", "--no-pin"]);
+    board.does(&["pin", "add", "--mode=direct", &diary]);
+    import_all(board, &kubo, &["--former-node=yes"]);
+    board.wait_status(&own, "pinned", 1);
+    assert_eq!(record(board, &diary)["metadata"]["pinfold.public"], "false");
+}
+
+#[test]
+fn a_collection_during_an_import_keeps_what_it_is_about_to_send_hidden() {
+    let cluster = Cluster::with(1, |_, config| open_to_users(config));
+    let board = &cluster.peers[0];
+    let (admin, local) = (board.add_user("boss", &[]), Login::default());
+    let diary = board.add_bytes("diary", "dear diary", &["--no-pin"]);
+    board.does(&["ipfs", "gc"]);
+    let id = pinfold_state::tree::FIRST_IMPORT_ID;
+    assert_eq!(local.ask(board, &format!("POST /restore/begin?restore={id}"), "{}").0, 200);
+    let survey = json!({ "source": "kubo", "check": null, "pins": [[diary, false]], "hide": true });
+    local.json(board, "POST /kubo/pins", &survey.to_string());
+    let rounds = board.rounds("hidden-garbage");
+    board.does(&["ipfs", "gc"]);
+    becomes(true, || board.rounds("hidden-garbage") > rounds);
+    board.add_bytes("diary", "dear diary", &["--no-pin"]);
+    assert_eq!(admin.status(board.rest(), &format!("GET /ipfs/{diary}")), 403);
 }

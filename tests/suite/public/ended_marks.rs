@@ -136,33 +136,57 @@ fn on_a_board_that_shares_everything_what_was_private_stays_so() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn the_mark_of_a_direct_pin_publishes_no_more_than_the_first_block() {
+fn a_direct_pin_publishes_no_private_file() {
     let (cluster, stranger) = public_board("--marked");
-    let (board, elsewhere) = (&cluster.peers[0], Cluster::of(1));
-    let in_pieces = ["--chunker=size-2", "--cid-version=1"];
-    let pin_first_block = |text: &str, flags: &[&str]| {
-        let cid = board.add_bytes("f", text, &[flags, &["--no-pin"]].concat());
-        board.does(&["pin", "add", "--mode=direct", "--public", "--wait", &cid]);
-        becomes(true, || stranger.gets(&cid));
-        cid
-    };
+    let board = &cluster.peers[0];
+    let marked = pin_first_block(board, "marked", &["--public"]);
+    becomes(true, || stranger.gets(&marked));
+    let (older, newer) = (cluster.local("older", &[]), cluster.local("newer", &[]));
+    board.does(&["backup", "--content", &older]);
+    add_in_pieces(board, "marked", &["--into", "ann"]);
+    assert_withheld(board, &stranger, &marked, "an upload");
+    let listed = add_in_pieces(board, "listed", &["--into", "ann"]);
+    board.does(&["backup", "--content", &newer]);
 
-    let added = pin_first_block("added", &in_pieces);
-    board.add_bytes("added", "added", &[&in_pieces[..], &["--into", "ann"]].concat());
-    assert_withheld(board, &stranger, &added, "an upload");
+    let common = pin_first_block(board, "common", &["--public"]);
+    add_in_pieces(board, "common", &[]);
+    assert_eq!(mark(board, &common), "true");
 
-    let imported = pin_first_block("imported", &in_pieces);
-    elsewhere.peers[0].add_bytes("imported", "imported", &in_pieces);
-    elsewhere.peers[0].does(&["backup"]);
-    board.does(&[
-        "pin",
-        "import",
-        &format!("{}/backups/daily/pinset-000001.ndjson", elsewhere.peers[0].path()),
-    ]);
-    assert_eq!(board.read("imported"), "imported");
-    assert_withheld(board, &stranger, &imported, "an import");
+    for commands in [
+        "restore --accounts OLDER; restore --accounts NEWER",
+        "restore --accounts NEWER; restore --accounts OLDER",
+        "restore --accounts OLDER; pin import NEWER/pinset-000001.ndjson",
+    ] {
+        let other = Cluster::of(1);
+        let other = &other.peers[0];
+        pin_first_block(other, "listed", &["--public"]);
+        other.runs(&commands.replace("OLDER", &older).replace("NEWER", &newer));
+        assert_eq!([&marked, &listed].map(|cid| mark(other, cid)), ["false"; 2], "{commands}");
+    }
+}
 
-    let whole = pin_first_block("one block", &["--cid-version=1"]);
-    assert_eq!(board.add_bytes("small", "one block", &["--cid-version=1"]), whole);
-    assert_eq!(board.json("GET", &format!("/allocations/{whole}"))["metadata"]["pinfold.public"], "true");
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_does_not_share_a_private_file_after_its_deletion() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    board.put("ann/other", "another private file");
+    let cid = pin_first_block(board, "deleted", &[]);
+    add_in_pieces(board, "deleted", &["--into", "ann"]);
+    board.runs("rm ann/deleted; removed --empty");
+    assert_withheld(board, &stranger, &cid, "a deletion");
+}
+
+fn add_in_pieces(board: &Peer, text: &str, flags: &[&str]) -> String {
+    board.add_bytes(text, text, &[&["--chunker=size-2"], flags].concat())
+}
+
+fn pin_first_block(board: &Peer, text: &str, flags: &[&str]) -> String {
+    let cid = add_in_pieces(board, text, &["--no-pin"]);
+    board.does(&[&["pin", "add", "--mode=direct", "--wait", &cid], flags].concat());
+    cid
+}
+
+fn mark(board: &Peer, cid: &str) -> serde_json::Value {
+    board.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"].take()
 }
