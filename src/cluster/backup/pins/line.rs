@@ -139,13 +139,7 @@ impl PinRestore {
         };
         pin.only_requested |= is_superseded;
         let is_public = pin.mark() == Some(true) && !is_superseded;
-        // The mark of a direct pin was for its first block only.
-        let has_grown = pin.mode == PinMode::Direct
-            && existing
-                .as_ref()
-                .is_some_and(|old| old.mode == PinMode::Recursive && old.mark() == Some(false));
-        let may_mark =
-            self.rules.public && !(is_public && (has_grown || tree.was_shared_again(mark_id(&pin.cid))?));
+        let may_mark = self.rules.public && !(is_public && tree.was_shared_again(mark_id(&pin.cid))?);
         let is_for_files = json.only_requested && !self.rules.provisional && pin.requests.is_empty();
         for request in pin.requests.iter_mut().filter(|_| !may_mark) {
             request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
