@@ -14,8 +14,8 @@ use super::codec::{check_cid, FORMAT_8};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::Fingerprint;
 use super::transaction::{ApplyError, ApplyResult, Transaction};
-use super::tree::{EntryId, Lookup as _, StoredCid};
-use super::{version, Event, Outcome, Pin};
+use super::tree::{hidden_garbage, EntryId, Lookup as _, StoredCid};
+use super::{version, Event, Outcome, Pin, PinMode};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::PUBLIC_KEY;
@@ -98,6 +98,11 @@ impl Pin {
     /// The mark that other claims and pins of the same content inherit. A public mark is not inherited.
     pub fn private_mark(&self) -> Option<bool> {
         self.mark().filter(|public| !public)
+    }
+
+    /// Whether its mark may cover less than its content. A raw block has no links.
+    pub fn is_first_block_only(&self) -> bool {
+        self.mode == PinMode::Direct && self.cid.codec() != hidden_garbage::RAW
     }
 
     pub fn set_mark(&mut self, mark: Option<bool>) {

@@ -113,7 +113,8 @@ impl FormerKubo {
         remove(&marker)
     }
 
-    /// Lets the next membership continue the present use.
+    /// Call this once the leftovers have been listed, before the Raft data is set aside. That list accounts for the
+    /// pins so far, so the next membership continues the present use.
     pub fn note_departure(&self) -> Result<()> {
         self.present_use()?.map_or(Ok(()), |id| write(&self.home.join(USES_KUBO), &id))
     }

@@ -123,9 +123,10 @@ impl BackupService {
         let (files, local, network) =
             (self.files.view(by).adopting(), self.local.clone(), self.network.clone());
         let finding = move |(((cid, is_direct), copies), was_ours): (((Cid, bool), Holding), bool)| {
-            let Some(pin) = local.find(&cid)?.filter(|pin| is_direct || pin.mode == PinMode::Recursive)
-            else {
-                return Ok(PinFinding { copies, has_ended: was_ours, ..PinFinding::default() });
+            let pin = local.find(&cid)?;
+            let has_ended = was_ours && pin.is_none();
+            let Some(pin) = pin.filter(|pin| is_direct || pin.mode == PinMode::Recursive) else {
+                return Ok(PinFinding { copies, has_ended, ..PinFinding::default() });
             };
             match files.check_adoptable(&cid) {
                 Err(error) if error.kind() == Kind::Forbidden => return Ok(PinFinding::default()),

@@ -15,6 +15,7 @@
 //! done. However long the list is, an import must hold only the batches in flight in memory, and must not
 //! read faster than the majority commits.
 
+mod direct_pins;
 mod overrides;
 mod paths;
 mod preview;
@@ -386,8 +387,10 @@ impl FileService {
             };
             let cid = pin.cid;
             let new = existing.is_none();
-            // The line only provides the pin for the file entries that follow it. Those make a direct pin recursive.
-            if is_for_files && existing.is_some() {
+            // The line only provides the pin for the file entries that follow it. Those make a direct pin recursive,
+            // but lack the line's private mark.
+            let serves_entries = |old: &Pin| old.mode == PinMode::Recursive || pin.private_mark().is_none();
+            if is_for_files && existing.as_ref().is_some_and(serves_entries) {
                 checked.summary.unchanged += 1;
                 continue;
             }
@@ -406,6 +409,10 @@ impl FileService {
                 continue;
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
+                if let Some(refusal) = direct_pins::refusal(&files.tree, old, &pin)? {
+                    checked.summary.refuse(line, &refusal);
+                    continue;
+                }
                 let mut kept = keep_existing(old, &pin);
                 // These lists are of what was kept elsewhere, which must not end sooner here.
                 if options.spares_entries && !kept.expire_at.is_zero() {
@@ -418,8 +425,7 @@ impl FileService {
                     && (has_mode || !options.keep.mode)
                 {
                     kept.mode = PinMode::Recursive;
-                    // What the direct pin has shared is only the first block.
-                    kept.set_mark(pin.private_mark().or(old.mark()));
+                    kept.set_mark(direct_pins::mark_when_deepened(old, &pin));
                     if !pin.origins.is_empty() {
                         kept.origins.clone_from(&pin.origins);
                     }

@@ -122,7 +122,6 @@ pub fn state_import(
         report.holders.clone().into_iter().filter(|(holder, _)| !known.contains(holder)).collect();
     if done {
         super::enter::forget_removal(folder);
-        super::kubo_notes::continue_use(folder, &data);
     }
     let rotated = if done { replace(&data, &fresh, config.consensus.backups_rotate as usize)? } else { None };
     Ok(ImportOutcome { report, done, pins, unknown_peers: strangers, rotated })

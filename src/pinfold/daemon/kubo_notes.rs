@@ -5,7 +5,6 @@ use pinfold_cluster::backup::former_kubo::FormerKubo;
 use pinfold_config::{Config, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::StoreLocation;
 use pinfold_state::store::StateStore;
-use std::path::Path;
 use std::sync::Arc;
 
 /// Notices a switch from Kubo to the embedded node. A failure is only logged: a full disk must not prevent a start.
@@ -26,13 +25,5 @@ pub(super) async fn note_kind_of_node(config: &Config, folder: &PeerFolder, stat
     });
     if let Err(error) = noted.await {
         log::warn!(target: "service", "an import from this peer's Kubo may bring back pins that have ended: {error}");
-    }
-}
-
-/// Call this before the Raft data is set aside, if the next membership knows the pins so far: as its own, or as
-/// leftovers. Blocks.
-pub(super) fn continue_use(folder: &PeerFolder, data: &Path) {
-    if let Err(error) = FormerKubo::new(folder.path(), data).note_departure() {
-        log::warn!(target: "service", "an import from this peer's Kubo will leave pins without a name behind: {error}");
     }
 }

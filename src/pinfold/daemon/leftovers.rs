@@ -7,6 +7,7 @@ use super::offline::replayed;
 use pinfold_base::durable;
 use pinfold_base::error::{Error, Result};
 use pinfold_cluster::accounts::VAULT_FILE;
+use pinfold_cluster::backup::former_kubo::FormerKubo;
 use pinfold_cluster::{FormerCluster, LeftoverList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
@@ -54,8 +55,7 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
 
 fn list(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, former: FormerCluster) -> Result<()> {
     LeftoverList::in_folder(folder.path()).record(state, former)?;
-    super::kubo_notes::continue_use(folder, data);
-    Ok(())
+    FormerKubo::new(folder.path(), data).note_departure()
 }
 
 /// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.

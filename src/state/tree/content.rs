@@ -141,9 +141,7 @@ impl TreeEditor<'_> {
         self.invalidate_review()?;
         claims.shares.files = Some(ClaimShare::joined(claims.shares.files, ClaimShare::of(&new)));
         claims.add_holders(&new.allocations);
-        // A raw block is all of its content.
-        let grows = claims.record.mode == PinMode::Direct && new.cid.codec() != super::hidden_garbage::RAW;
-        if grows && self.txn.speaks(version::SPLIT_MARKS)? {
+        if claims.record.is_first_block_only() && self.txn.speaks(version::SPLIT_MARKS)? {
             self.deepened.insert(new.cid);
         }
         claims.record.mode = PinMode::Recursive;

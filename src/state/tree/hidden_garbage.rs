@@ -11,7 +11,7 @@ use cid::{Cid, Hash};
 use pinfold_base::error::{Error, Result};
 
 /// Stores know blocks only by their hashes, so any codec serves to ask for one.
-pub(super) const RAW: u64 = 0x55;
+pub(crate) const RAW: u64 = 0x55;
 
 fn key(cid: &Cid) -> Vec<u8> {
     [rows::HIDDEN_GARBAGE, &cid.hash().to_bytes()].concat()

@@ -451,29 +451,22 @@ fn giving_up_a_disk_is_no_switch_from_kubo() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn the_record_outlasts_a_state_import_and_a_direct_pin_does_not_publish_a_deleted_file() {
+fn a_state_import_ends_the_record() {
     let Some(kubo) = offline_kubo() else { return };
-    let own = kubo.add(b"pinned by hand", &[]);
     let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside(&kubo));
     let list = cluster.path("list");
     let board = &mut cluster.peers[0];
-    let diary = board.add_bytes("diary", "dear diary", &["--chunker=size-2"]);
+    let diary = board.put("diary", "dear diary");
     board.wait_status(&diary, "pinned", 1);
     wait_for_use(board, &kubo);
     board.stop();
     std::fs::write(&list, board.does(&["state", "export"])).expect("written");
     board.does(&["state", "import", "--force", list.to_str().expect("UTF-8")]);
+    board.edit(|config| config["ipfs_connector"] = embedded());
     board.start(&["daemon"]);
-    board.wait_status(&diary, "pinned", 1);
-    switch(board, &embedded());
-
     board.runs("rm diary; removed --empty");
     becomes(false, || board.pinned_cids().contains(&diary));
-    board.add_bytes("diary", "dear diary", &["--chunker=size-2", "--no-pin"]);
-    board.does(&["pin", "add", "--mode=direct", &diary]);
-    import_all(board, &kubo, &["--former-node=yes"]);
-    board.wait_status(&own, "pinned", 1);
-    assert_eq!(record(board, &diary)["metadata"]["pinfold.public"], "false");
+    assert_doubts(board, &kubo, &diary);
 }
 
 #[test]

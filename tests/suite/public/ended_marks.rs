@@ -177,6 +177,37 @@ fn a_direct_pin_does_not_share_a_private_file_after_its_deletion() {
     assert_withheld(board, &stranger, &cid, "a deletion");
 }
 
+#[test]
+#[ignore = "slow: CPU time"]
+fn no_list_opens_more_than_a_direct_pin_has() {
+    let (cluster, _) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let (direct, hidden) = (pin_first_block(board, "direct", &[]), add_in_pieces(board, "hidden", &[]));
+    let backup = cluster.local("backup", &[]);
+    board.runs(&format!(
+        "private hidden; backup --content {backup}; pin rm {direct}; rm hidden; removed --empty"
+    ));
+    becomes(true, || board.pinned_cids().is_empty());
+
+    pin_first_block(board, "hidden", &["--public"]);
+    add_in_pieces(board, "direct", &["--into", "ann"]);
+    let list = format!("{backup}/pinset-000001.ndjson");
+    for command in [["pin", "import", &list].as_slice(), &["restore", &backup]] {
+        board.ctl(command);
+        assert_eq!(board.read("hidden"), "hidden");
+        assert_eq!(mark(board, &hidden), "false");
+        assert!(!board.does(&["ls", "--pins"]).contains(&direct), "{command:?}");
+    }
+    board.refuses(&["restore", &backup], "a private file has this CID");
+
+    for (flags, is_public) in [(&[][..], "false"), (&["--public"], "true")] {
+        let cid = pin_first_block(board, is_public, &["--public"]);
+        let list = cluster.local("lists", &[("list", &format!("{cid} recursive\n"))]);
+        board.does(&[&["pin", "import", &format!("{list}/list")], flags].concat());
+        assert_eq!(mark(board, &cid), is_public);
+    }
+}
+
 fn add_in_pieces(board: &Peer, text: &str, flags: &[&str]) -> String {
     board.add_bytes(text, text, &[&["--chunker=size-2"], flags].concat())
 }
