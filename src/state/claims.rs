@@ -191,10 +191,20 @@ impl Claims {
         for share in [pin, files, requests].into_iter().flatten().take(count) {
             share.public = Some(on);
         }
-        for request in self.record.requests.iter_mut().filter(|_| !on) {
-            request.metadata.remove(PUBLIC_KEY);
+        if !on {
+            self.mark_pins_private();
         }
         self.keep(txn)
+    }
+
+    /// Marks the plain pin and the requests as private, and leaves the claim of the files as it is.
+    pub(super) fn mark_pins_private(&mut self) {
+        for share in [&mut self.shares.pin, &mut self.shares.requests].into_iter().flatten() {
+            share.public = Some(false);
+        }
+        for request in &mut self.record.requests {
+            request.metadata.remove(PUBLIC_KEY);
+        }
     }
 
     /// Like [`Claims::store`], for callers that know that a claim remains. Returns the record.

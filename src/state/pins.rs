@@ -153,7 +153,12 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
             && claims.record.mode == PinMode::Recursive
             && txn.speaks(version::HIDDEN_CLAIMS)?
         {
-            let is_direct = pin.mode == PinMode::Direct && !claims.record.is_recursive_for_good();
+            // Beside files the pin would never become direct, and a public mark would cover the replaced content.
+            let opens_more = claims.shares.files.is_some()
+                || pin.mark() == Some(true) && claims.record.mark() == Some(false);
+            let is_direct = pin.mode == PinMode::Direct
+                && !claims.record.is_recursive_for_good()
+                && !(opens_more && pin.is_first_block_only() && txn.speaks(version::SPLIT_MARKS)?);
             claims.record.set_direct_later(is_direct);
             if is_direct {
                 pin.mode = PinMode::Recursive;

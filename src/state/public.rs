@@ -102,7 +102,7 @@ impl Pin {
 
     /// Whether its mark may cover less than its content. A raw block has no links.
     pub fn is_first_block_only(&self) -> bool {
-        self.mode == PinMode::Direct && self.cid.codec() != hidden_garbage::RAW
+        self.own_mode() == PinMode::Direct && self.cid.codec() != hidden_garbage::RAW
     }
 
     pub fn set_mark(&mut self, mark: Option<bool>) {

@@ -394,9 +394,16 @@ impl FileService {
                 checked.summary.unchanged += 1;
                 continue;
             }
-            if let Some(old) =
-                existing.as_ref().filter(|old| !options.spares_entries && files.is_listed_entry(old))
+            let listed =
+                existing.as_ref().filter(|old| !options.spares_entries && files.is_listed_entry(old));
+            if let Some(old) = existing.as_ref().filter(|_| options.is_public() || keeps && listed.is_none())
             {
+                if let Some(refusal) = direct_pins::refusal(&files.tree, old, &pin, options.is_public())? {
+                    checked.summary.refuse(line, &refusal);
+                    continue;
+                }
+            }
+            if let Some(old) = listed {
                 if options.is_from_service && old.mark().or(pin.mark()) == Some(false) {
                     checked.summary.unchanged += 1;
                 } else if !keeps {
@@ -409,10 +416,6 @@ impl FileService {
                 continue;
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
-                if let Some(refusal) = direct_pins::refusal(&files.tree, old, &pin)? {
-                    checked.summary.refuse(line, &refusal);
-                    continue;
-                }
                 let mut kept = keep_existing(old, &pin);
                 // These lists are of what was kept elsewhere, which must not end sooner here.
                 if options.spares_entries && !kept.expire_at.is_zero() {

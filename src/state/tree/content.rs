@@ -330,10 +330,9 @@ impl TreeEditor<'_> {
             if self.txn.restore_claim(&cid)?.is_none() && !self.txn.needs(&cid)? {
                 claims.shares.files = None;
             }
-            // The plain pin was for one block. From now on it keeps all of the content, and may outlast the entry.
+            // The pin was for one block. From now on it keeps all of the content, and may outlast the entry.
             if self.deepened.contains(&cid) && !is_for_everybody(&*self.txn, &cid, claims.shares.files)? {
-                claims.shares.pin =
-                    claims.shares.pin.map(|share| ClaimShare { public: Some(false), ..share });
+                claims.mark_pins_private();
             }
             claims.needs_label = self.relabelled.contains(&cid);
             let before = claims.record.clone();

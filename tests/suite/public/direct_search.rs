@@ -1,18 +1,24 @@
 //! Random sequences in which one CID is only ever pinned directly, or kept as a private file. No step asks to publish
 //! more than its first block.
 
-use crate::support::cluster::{Cluster, Peer};
+use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::dice::Dice;
+use crate::support::http::send;
 use crate::support::logins::open_to_users;
 use serde_json::Value;
 
 const STEPS: u64 = 40;
-const COMMANDS: [&str; 13] = [
+/// Only Kubo's API keeps the old pin until the new one has arrived.
+const REPLACE: &str = "ipfs pin update CID DEAD";
+const COMMANDS: [&str; 16] = [
     "pin add --no-status --mode=direct CID",
     "pin add --no-status --mode=direct --public CID",
     "pin rm --no-status CID",
     "add --chunker=size-2 --into ann FILE",
     "share CID",
+    "pin import --public LIST",
+    REPLACE,
+    "pin rm --no-status DEAD",
     "rm ann/file",
     "removed --restore ann/file",
     "removed --empty",
@@ -41,18 +47,26 @@ fn try_sequence(mut dice: Dice) -> u64 {
     board.add_user("ann", &[]);
     let file = format!("{}/file", cluster.local("local", &[("file", "several blocks")]));
     let cid = board.does(&["add", "-Q", "--no-pin", "--chunker=size-2", &file]).trim().to_owned();
+    let list = format!("{}/list", cluster.local("local", &[("list", &format!("{cid} direct\n"))]));
     let (mut backups, mut succeeded) = (Vec::<String>::new(), 0);
     for step in 0..STEPS {
         let (command, new) = (*dice.pick(&COMMANDS), cluster.local(&format!("backup{step}"), &[]));
         let old = if backups.is_empty() { &new } else { dice.pick(&backups) };
         let words = command.split(' ').map(|word| match word {
             "FILE" => file.clone(),
+            "LIST" => list.clone(),
+            "DEAD" => cid_of(1),
             "NEW" => new.clone(),
             _ if word.starts_with("OLD") => word.replacen("OLD", old, 1),
             _ => word.replace("CID", &cid),
         });
         let words = Vec::from_iter(words);
-        let is_done = board.ctl(&Vec::from_iter(words.iter().map(String::as_str))).status.success();
+        let is_done = if command == REPLACE {
+            let call = format!("/api/v0/pin/update?arg={cid}&arg={}", cid_of(1));
+            send(board.proxy(), "POST", &call, &[], None).expect("an answer").status == 200
+        } else {
+            board.ctl(&Vec::from_iter(words.iter().map(String::as_str))).status.success()
+        };
         eprintln!("step {step}: {command} ({is_done}), with OLD = {old}");
         succeeded += u64::from(is_done);
         backups.extend((is_done && command.ends_with("NEW")).then_some(new));

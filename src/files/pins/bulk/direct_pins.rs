@@ -1,20 +1,28 @@
 //! Keeps a list from opening more than the first block of a direct pin. A CID has one record, with one mode.
 
+use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_state::tree::{Lookup as _, Tree, Viewer};
-use pinfold_state::Pin;
+use pinfold_state::{Pin, PinMode, PinReader};
 
-/// Why a line cannot add its pin to the record `old`, which files have made recursive.
-pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin) -> Result<Option<Error>> {
-    let opens_file = wanted.is_first_block_only()
-        && old.only_requested
-        && tree.needs(&old.cid)?
-        && !tree.shows(old, &Viewer::Other)?;
-    Ok(opens_file.then(|| {
-        Error::conflict(
+/// Why a direct line cannot apply to the record `old`, whose mode it would take. `publishes` is `--public`.
+pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin, publishes: bool) -> Result<Option<Error>> {
+    if !wanted.is_first_block_only() || old.mode == PinMode::Direct {
+        return Ok(None);
+    }
+    if old.only_requested && tree.needs(&old.cid)? && !tree.shows(old, &Viewer::Other)? {
+        return Ok(Some(Error::conflict(
             "a private file has this CID, and a direct pin would open all of that file: pin it again once the file is \
              gone",
-        )
+        )));
+    }
+    // `old` lacks the marks of other claims.
+    let mark = PinReader::new(tree.0.clone()).get(&old.cid)?.and_then(|record| record.mark());
+    Ok((publishes && mark == Some(false)).then(|| {
+        Error::conflict(here(
+            "the cluster keeps all of this CID as private, so marking a direct pin would publish more than its first \
+             block: `pinfold public CID` does that",
+        ))
     }))
 }
 
