@@ -15,6 +15,8 @@ const PREFIX: &str = "kubo/";
 const NOTE: CommandTag = (FORMAT_22, 0);
 /// Longest peer id, as text.
 const MAX_ID: usize = 128;
+/// Far more Kubos than a cluster uses in its life.
+const MAX_LISTED: usize = 4_096;
 
 /// One peer's uninterrupted use of one Kubo, and the command that notes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,12 @@ pub fn uses_of(state: &impl Lookup, kubo: &str) -> Result<Vec<u64>> {
     let row = if kubo.len() > MAX_ID { None } else { state.row(&key(kubo))? };
     row.map_or(Ok(Vec::new()), |row| record::decode(FORMAT_22, &row))
         .map_err(|fault| fault.into_error("the list of a Kubo's uses", Kind::Corrupt))
+}
+
+/// The peer ids of the Kubos that have a use.
+pub fn used_kubos(state: &impl Lookup) -> Result<Vec<String>> {
+    let rows = state.rows(PREFIX.as_bytes(), b"", MAX_LISTED)?;
+    Ok(rows.into_iter().map(|(kubo, _)| String::from_utf8_lossy(&kubo).into_owned()).collect())
 }
 
 fn key(kubo: &str) -> Vec<u8> {
@@ -88,6 +96,7 @@ mod tests {
         }
         let uses = ["a", "b", "c"].map(|kubo| uses_of(&Tree(store.clone()), kubo).unwrap());
         assert_eq!(uses, [vec![7, 9], vec![8], vec![]]);
+        assert_eq!(used_kubos(&Tree(store.clone())).unwrap(), ["a", "b"]);
         assert_eq!(note("a", 7), [22, 0, 1, b'a', 7]);
         assert_eq!(store.get(Table::Meta, b"kubo/a").unwrap().unwrap(), [22, 2, 7, 9]);
     }

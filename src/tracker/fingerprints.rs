@@ -1,6 +1,6 @@
 //! A set of keys in a file, at eight bytes each. Losing some or all of it costs no content.
 
-use pinfold_base::durable::{folder_of, sync_folder, write_private};
+use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::lookup;
 use sha2::{Digest as _, Sha256};
@@ -107,12 +107,6 @@ impl FingerprintFile {
             Ok(false)
         };
         keys.map(contains).collect()
-    }
-
-    pub fn remove_durably(&self) -> Result<()> {
-        lookup::if_present(std::fs::remove_file(&self.0))
-            .context(format!("deleting {}", self.0.display()))?;
-        sync_folder(folder_of(&self.0))
     }
 
     /// For a file that does no harm if it stays.

@@ -32,6 +32,7 @@ use pinfold_client::output::Output;
 use pinfold_client::progress::{Progress, Unit};
 use pinfold_client::{older_boards, Client, Query};
 use pinfold_cluster::backup::kubo::{CopyCheck, ImportConditions};
+use pinfold_cluster::kubo_keys::peer_id_of;
 use pinfold_ipfs::kubo::Kubo;
 use pinfold_ipfs::Ipfs as _;
 use pinfold_state::tree::FIRST_IMPORT_ID;
@@ -64,7 +65,7 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
         )
     };
     let source = block_on(kubo.id_unless_proxy())?.ok_or_else(is_proxy)?.id.to_string();
-    let conditions: ImportConditions = client.ask(&Method::GET, &format!("/kubo?source={source}"))?.0;
+    let conditions = conditions_for(client, kubo, &source)?;
     let presumes_ended = options.was_node == Some(true) && conditions.lacks_record;
     let destination = Destination { client, source: &source, presumes_ended };
     // This fails while a board still uses that Kubo.
@@ -140,6 +141,26 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
     report.has_changed = KuboContents::read(kubo)?.digest != contents.digest;
     report.was_public = settings.is_some_and(|settings| settings.is_public);
     report.conclude(&contents, options)
+}
+
+/// A Kubo that boards have used may have a new peer id by now. `ipfs key rotate` leaves the former one among its keys.
+fn conditions_for(client: &Client, kubo: &Kubo, source: &str) -> Outcome<ImportConditions> {
+    let ask = |id: &str| -> Outcome<ImportConditions> {
+        Ok(client.ask(&Method::GET, &format!("/kubo?source={id}"))?.0)
+    };
+    let mut conditions = ask(source)?;
+    if conditions.used_kubos.is_empty() || conditions.used_kubos.contains(source) {
+        return Ok(conditions);
+    }
+    let ids = block_on(kubo.keys())?.into_iter().filter_map(|key| peer_id_of(&key.id));
+    for id in Vec::from_iter(ids.filter(|id| conditions.used_kubos.contains(id))) {
+        let former = ask(&id)?;
+        if former.has_unrecorded {
+            return Ok(former);
+        }
+        conditions.lacks_record &= former.lacks_record;
+    }
+    Ok(conditions)
 }
 
 fn copy(mut copier: Copier<'_>, contents: &KuboContents, report: &mut Report<'_>) -> Outcome {

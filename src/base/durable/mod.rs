@@ -14,7 +14,7 @@ pub use lock::FileLock;
 pub use reserve::ReservedSpace;
 
 use crate::error::{Context as _, Result};
-use crate::lookup::hint;
+use crate::lookup::{hint, if_present};
 use std::fs::{DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -33,6 +33,12 @@ pub fn folder_of(path: &Path) -> &Path {
 /// Makes the names in a folder durable.
 pub fn sync_folder(folder: &Path) -> Result<()> {
     File::open(folder).and_then(|f| f.sync_all()).context(format!("flushing the folder {}", folder.display()))
+}
+
+/// Deletes a file for good, if it exists.
+pub fn remove(file: &Path) -> Result<()> {
+    if_present(std::fs::remove_file(file)).context(format_args!("deleting {}", file.display()))?;
+    sync_folder(folder_of(file))
 }
 
 /// Creates a folder and any missing ancestors, for this user only. Its name is durable when this returns.

@@ -5,10 +5,11 @@
 //! would seem to have ended. It answers for a Kubo only if it covers every [use](KuboUse) of that Kubo. The cluster lists
 //! its members' uses, and a list in the peer's folder outlasts the cluster.
 
-use pinfold_base::error::{Context as _, Error, Result};
+use cid::Cid;
+use pinfold_base::error::{Error, Result};
 use pinfold_base::{durable, lookup, random};
 use pinfold_peer::placement::leftovers::LeftoverList;
-use pinfold_state::kubo_uses::{uses_of, KuboUse};
+use pinfold_state::kubo_uses::{used_kubos, uses_of, KuboUse};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::tree::{Lookup as _, Tree};
 use pinfold_state::version;
@@ -16,6 +17,7 @@ use pinfold_tracker::fingerprints::{Fingerprint, FingerprintFile};
 use pinfold_tracker::{shared_node, TableReader};
 use serde::de::DeserializeOwned;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -37,7 +39,6 @@ pub(super) enum FormerPins {
     Unrecorded,
 }
 
-#[derive(Clone)]
 pub struct FormerKubo {
     home: PathBuf,
     data: PathBuf,
@@ -110,33 +111,54 @@ impl FormerKubo {
             let _ = std::fs::rename(&marker, self.data.join(UNRECORDED));
             return Err(error);
         }
-        remove(&marker)
+        durable::remove(&marker)
     }
 
-    /// Call this once the leftovers have been listed, before the Raft data is set aside. That list accounts for the
+    /// Call this once the leftovers have been listed, before the Raft data is set aside. That list accounts for this peer's
     /// pins so far, so the next membership continues the present use.
-    pub fn note_departure(&self) -> Result<()> {
-        self.present_use()?.map_or(Ok(()), |id| write(&self.home.join(USES_KUBO), &id))
+    pub fn note_departure(&self, tree: &Tree) -> Result<()> {
+        let mut own = self.own_uses()?;
+        let count = own.len();
+        // The next cluster does not know who else has pinned in these Kubos.
+        for kubo in BTreeSet::from_iter(own.iter().map(|own| own.kubo.clone())) {
+            let uses = uses_of(tree, &kubo)?.into_iter().map(|id| KuboUse { kubo: kubo.clone(), id });
+            own.extend(Vec::from_iter(uses.filter(|other| !own.contains(other))));
+        }
+        if own.len() > count {
+            write(&self.home.join(OWN_USES), &own)?;
+        }
+        let Some(id) = self.present_use()? else { return Ok(()) };
+        if !self.has_any(&[UNRECORDED, shared_node::FILE])? {
+            write(&self.home.join(USES_KUBO), &id)?;
+        }
+        // Should this data be put back, it will not know what the next membership has pinned.
+        durable::write_private(&self.data.join(USES_KUBO), b"")
+    }
+
+    /// The peer ids of all Kubos that this board or its cluster have used.
+    pub(super) fn used_kubos(&self, tree: &Tree) -> Result<BTreeSet<String>> {
+        Ok(self.own_uses()?.into_iter().map(|own| own.kubo).chain(used_kubos(tree)?).collect())
     }
 
     fn resume_use(&self) -> Result<()> {
         let waiting = self.home.join(USES_KUBO);
         let Some(id) = read::<Option<u64>>(&waiting)? else { return Ok(()) };
         write(&self.data.join(USES_KUBO), &id)?;
-        remove(&waiting)
+        durable::remove(&waiting)
     }
 
     fn write_record(&self, state: &Arc<dyn StateStore>, is_marked: bool) -> Result<()> {
         let (file, present) = (self.record(), self.present_use()?);
-        if self.has_other_pins()? {
+        let Some(mut keys) = self.former_pins(&**state)? else {
             // A listed use that the record does not cover says as much, and names its Kubo.
             if !self.own_uses()?.iter().any(|own| Some(own.id) == present) {
                 durable::write_private(&self.data.join(UNRECORDED), b"")?;
-                file.remove_durably()?;
+                durable::remove(&file.0)?;
             }
             return Ok(());
-        }
-        let (mut keys, mut records) = (file.read()?, TableReader::new(state.clone(), Table::Local));
+        };
+        keys.extend(file.read()?);
+        let mut records = TableReader::new(state.clone(), Table::Local);
         while let Some((key, _)) = records.next_row()? {
             keys.push(Fingerprint::of(&key));
         }
@@ -150,9 +172,17 @@ impl FormerKubo {
         write(&self.data.join(RECORDED_USES), &[self.recorded_uses()?, vec![id]].concat())
     }
 
-    /// Whether another member, or this peer in a former membership, has pinned in the Kubo too. A record would mislead.
-    fn has_other_pins(&self) -> Result<bool> {
-        Ok(self.has_any(&[UNRECORDED, shared_node::FILE])? || LeftoverList::in_folder(&self.home).exists()?)
+    /// What this peer has pinned in former memberships and not yet settled. `None` if a record would mislead: another member
+    /// has pinned in the Kubo too, or a pin would seem to have ended although this cluster may never have known it.
+    fn former_pins(&self, state: &dyn StateStore) -> Result<Option<Vec<Fingerprint>>> {
+        if self.has_any(&[UNRECORDED, shared_node::FILE])? {
+            return Ok(None);
+        }
+        let known = |cid: Result<Option<Cid>>| {
+            let Some(key) = cid?.map(|cid| cid.to_bytes()) else { return Ok(None) };
+            Ok(state.get(Table::Pins, &key)?.map(|_| Fingerprint::of(&key)))
+        };
+        LeftoverList::in_folder(&self.home).cids()?.map(known).collect()
     }
 
     fn present_use(&self) -> Result<Option<u64>> {
@@ -174,8 +204,9 @@ impl FormerKubo {
 
 /// A missing file has the default value, and so has the empty marker of 0.32 and 0.33.
 fn read<T: DeserializeOwned + Default>(file: &Path) -> Result<T> {
-    let bytes = lookup::if_present(std::fs::read(file)).context(file.display())?;
-    let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(T::default()) };
+    let Some(bytes) = lookup::read_if_present(file)?.filter(|bytes| !bytes.is_empty()) else {
+        return Ok(T::default());
+    };
     serde_json::from_slice(&bytes).map_err(|error| {
         Error::corrupt(format!("{} is damaged ({error}): delete it, and restart the peer", file.display()))
     })
@@ -185,17 +216,14 @@ fn write(file: &Path, value: &impl Serialize) -> Result<()> {
     durable::write_private(file, serde_json::json!(value).to_string().as_bytes())
 }
 
-fn remove(file: &Path) -> Result<()> {
-    lookup::if_present(std::fs::remove_file(file)).context(file.display())?;
-    durable::sync_folder(durable::folder_of(file))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use pinfold_state::store::memory::MemoryState;
     use pinfold_state::store::WriteBatch;
     use pinfold_state::{Applied, Command, StateMachine};
+
+    const LEFTOVER: &str = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o";
 
     /// What a board knows of the Kubos A and B after these steps. "A" is a run with that Kubo, in which the peer has a pin.
     fn after(steps: &str) -> [FormerPins; 2] {
@@ -232,11 +260,28 @@ mod tests {
                     std::fs::remove_dir(data.join(PINS)).unwrap();
                 }
                 "share" => std::fs::write(data.join(shared_node::FILE), b"").unwrap(),
-                "list leftovers" => std::fs::write(&leftovers, b"").unwrap(),
+                "list leftovers" => {
+                    let line = serde_json::json!({ "cid": LEFTOVER, "name": "", "common": false });
+                    write(&leftovers, &line).unwrap();
+                }
+                "pin leftovers" => {
+                    let pin = (Table::Pins, LEFTOVER.parse::<Cid>().unwrap().to_bytes(), Some(Vec::new()));
+                    state.write(WriteBatch::new(vec![pin], None)).unwrap();
+                }
+                "forget other peers" => {
+                    state
+                        .write(WriteBatch::new(vec![(Table::Meta, b"kubo/A".to_vec(), None)], None))
+                        .unwrap();
+                }
+                "damage leftovers" => std::fs::write(&leftovers, b"\n{").unwrap(),
+                "leave and return" => {
+                    kubo.note_departure(&Tree(state.clone())).unwrap();
+                    std::fs::remove_file(home.join(USES_KUBO)).unwrap();
+                }
                 "settle" => std::fs::remove_file(&leftovers).unwrap(),
                 "lose data" => std::fs::remove_dir_all(&data).unwrap(),
                 "leave" => {
-                    kubo.note_departure().unwrap();
+                    kubo.note_departure(&Tree(state.clone())).unwrap();
                     std::fs::remove_dir_all(&data).unwrap();
                 }
                 other => panic!("there is no step {other}"),
@@ -262,6 +307,7 @@ mod tests {
             "embedded, A, A, embedded, A, embedded",
             "A without pins, leave, A, embedded",
             "A, list leftovers, leave, A, settle, embedded",
+            "A, list leftovers, leave, pin leftovers, embedded",
             "older release, A, embedded",
         ] {
             assert_eq!(after(steps), [FormerPins::Recorded, FormerPins::None], "{steps}");
@@ -289,7 +335,11 @@ mod tests {
             "A, embedded, lose data",
             "A, lose data",
             "A, B",
+            "A, share, leave",
+            "A, damage leftovers, leave, A, embedded, settle",
+            "A, leave and return",
             "another peer on A",
+            "A, another peer on A, leave, forget other peers",
         ] {
             for then in ["embedded", "A, embedded", "leave, embedded", "A, leave, A, embedded"] {
                 let [used, other] = after(&format!("{steps}, {then}"));

@@ -13,6 +13,7 @@ use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID
 use pinfold_state::version;
 use pinfold_tracker::fingerprints::Fingerprint;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The answer to `GET /kubo`.
 #[derive(Serialize, Deserialize)]
@@ -27,6 +28,9 @@ pub struct ImportConditions {
     /// Peers have pinned in that Kubo, or may have, and this board has no record of it.
     #[serde(default)]
     pub has_unrecorded: bool,
+    /// The peer ids of the Kubos in which peers are known to have pinned.
+    #[serde(default)]
+    pub used_kubos: BTreeSet<String>,
 }
 
 /// The body of `POST /kubo/pins`.
@@ -82,10 +86,12 @@ impl BackupService {
         self.local.consensus().check_version(version::KUBO_IMPORT)?;
         let stores = self.placement.stores().await.into_iter().filter(|store| store.limit > 0);
         let (kubo, source, tree) = (self.former_kubo(), source.map(str::to_owned), self.local.tree());
-        let former = runtime::unblock(move || kubo.pins_in(source.as_deref(), &tree)).await?;
+        let read = move || Ok::<_, Error>((kubo.pins_in(source.as_deref(), &tree)?, kubo.used_kubos(&tree)?));
+        let (former, used_kubos) = runtime::unblock(read).await?;
         Ok(ImportConditions {
             lacks_record: former != FormerPins::Recorded,
             has_unrecorded: former == FormerPins::Unrecorded,
+            used_kubos,
             is_on_board: by.viewer == Viewer::Board,
             shares_everything: self.network.may_share_everything(),
             free_bytes: stores.map(|store| store.limit.saturating_sub(store.used)).collect(),

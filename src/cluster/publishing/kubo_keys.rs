@@ -11,6 +11,11 @@ use pinfold_public::ipns::{self, IpnsRecord};
 use pinfold_state::public::{PublicChange, PublishedName, OWN_KEY};
 use serde::{Deserialize, Serialize};
 
+/// The peer id that a Kubo has while this key is its identity.
+pub fn peer_id_of(key_id: &str) -> Option<String> {
+    ipns::parse(key_id).map(|id| id.to_string())
+}
+
 /// The body of `POST /kubo/keys`. With only a name and an id, it changes nothing.
 #[derive(Default, Serialize, Deserialize)]
 pub struct KuboName {

@@ -12,6 +12,7 @@ use pinfold_cluster::{FormerCluster, LeftoverList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
 use pinfold_state::store::{self, LogStore as _, StateStore, StoreOptions};
+use pinfold_state::tree::Tree;
 use pinfold_state::{RaftRole, StateMachine};
 use std::path::Path;
 use std::sync::Arc;
@@ -49,13 +50,13 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
         list(folder, data, &state, former)
     };
     if let Err(error) = record() {
-        log::debug!(target: "service", "cannot record what this peer has pinned: {error}");
+        log::warn!(target: "service", "cannot record what this peer has pinned, so that stays pinned in IPFS: {error}");
     }
 }
 
 fn list(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, former: FormerCluster) -> Result<()> {
     LeftoverList::in_folder(folder.path()).record(state, former)?;
-    FormerKubo::new(folder.path(), data).note_departure()
+    FormerKubo::new(folder.path(), data).note_departure(&Tree(state.clone()))
 }
 
 /// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.

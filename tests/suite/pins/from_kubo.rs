@@ -451,21 +451,59 @@ fn giving_up_a_disk_is_no_switch_from_kubo() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_state_import_ends_the_record() {
-    let Some(kubo) = offline_kubo() else { return };
+fn the_record_outlasts_a_state_import_unless_that_drops_a_pin() {
+    for (restarts, drops) in [(true, false), (false, false), (true, true)] {
+        let Some(kubo) = offline_kubo() else { return };
+        let own = kubo.add(b"pinned by hand", &[]);
+        let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside(&kubo));
+        let list = cluster.path("list");
+        let board = &mut cluster.peers[0];
+        let diary = board.put("diary", "dear diary");
+        board.wait_status(&diary, "pinned", 1);
+        wait_for_use(board, &kubo);
+        board.stop();
+        std::fs::write(&list, if drops { "[]".into() } else { board.does(&["state", "export"]) })
+            .expect("written");
+        board.does(&["state", "import", "--force", list.to_str().expect("UTF-8")]);
+        if restarts {
+            board.start(&["daemon"]);
+            board.stop();
+        }
+        board.edit(|config| config["ipfs_connector"] = embedded());
+        board.start(&["daemon"]);
+        if drops {
+            assert_doubts(board, &kubo, &diary);
+            continue;
+        }
+        board.runs("rm diary; removed --empty");
+        becomes(false, || board.pinned_cids().contains(&diary));
+        import_all(board, &kubo, &["--former-node=yes"]);
+        assert_eq!([&diary, &own].map(|cid| board.pinned_cids().contains(cid)), [false, true]);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_kubo_with_a_new_key_is_known_by_its_former_one() {
+    let Some(mut kubo) = offline_kubo() else { return };
+    let own = kubo.add(b"pinned by hand", &[]);
     let mut cluster = Cluster::with(1, |_, config| config["ipfs_connector"] = beside(&kubo));
-    let list = cluster.path("list");
     let board = &mut cluster.peers[0];
     let diary = board.put("diary", "dear diary");
     board.wait_status(&diary, "pinned", 1);
     wait_for_use(board, &kubo);
-    board.stop();
-    std::fs::write(&list, board.does(&["state", "export"])).expect("written");
-    board.does(&["state", "import", "--force", list.to_str().expect("UTF-8")]);
-    board.edit(|config| config["ipfs_connector"] = embedded());
-    board.start(&["daemon"]);
+    switch(board, &embedded());
     board.runs("rm diary; removed --empty");
     becomes(false, || board.pinned_cids().contains(&diary));
+    kubo.kill();
+    kubo.ok(&["key", "rotate", "--oldkey=former"]);
+    kubo.run();
+    import_all(board, &kubo, &["--former-node=yes"]);
+    assert_eq!([&diary, &own].map(|cid| board.pinned_cids().contains(cid)), [false, true]);
+
+    board.stop();
+    board.does(&["state", "cleanup", "--force"]);
+    board.start(&["daemon"]);
     assert_doubts(board, &kubo, &diary);
 }
 

@@ -9,7 +9,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::types::json;
 use pinfold_base::{durable, lookup};
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::tree::{Lookup as _, Tree, Viewer, ROOT};
+use pinfold_state::tree::{Lookup as _, RestoreLookup as _, Tree, Viewer, ROOT};
 use pinfold_state::{recoveries, Applied, Pin, PinReader, RaftId, StateMachine};
 use pinfold_tracker::TableReader;
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,9 @@ impl FormerPin {
     }
 
     fn described(pin: Pin, tree: &Tree) -> Result<Self> {
-        let (mut shortest, mut is_common) = (None::<String>, pin.mark() != Some(false));
+        // What a restore keeps may be private although no entry says so yet.
+        let mut is_common = pin.mark() != Some(false) && tree.restore_claim(&pin.cid)?.is_none();
+        let mut shortest = None::<String>;
         tree.any_user(&pin.cid, |entry| {
             is_common &= Viewer::Other.sees(tree.access(&entry)?.as_ref());
             let path = entry.path();
@@ -107,24 +109,41 @@ impl LeftoverList {
             std::iter::from_fn(move || reader.next_row().transpose())
         };
         // After a power cut, only the log knows of the latest uploads.
-        let unrecorded = |(key, value): (Vec<u8>, Vec<u8>)| {
+        let is_to_hold = |pin: &Pin| me.is_some_and(|me| me.is_to_hold(pin));
+        let is_tracked = |cid: &Cid| Ok::<_, Error>(state.get(Table::Local, &cid.to_bytes())?.is_some());
+        let unrecorded = |(_, value): (Vec<u8>, Vec<u8>)| {
             let pin = Pin::decode(&value)?;
-            let is_new = me.is_some_and(|me| me.is_to_hold(&pin)) && state.get(Table::Local, &key)?.is_none();
-            Ok(is_new.then_some(pin.cid))
+            Ok((is_to_hold(&pin) && !is_tracked(&pin.cid)?).then_some(pin.cid))
         };
-        let recorded = rows(Table::Local).map(|row| crate::rpc::cid_of(&row?.0));
-        let all = recorded.chain(rows(Table::Pins).filter_map(|row| row.and_then(unrecorded).transpose()));
-        self.append(all.map(|cid| {
+        let described = |cid: Result<Cid>| {
             let cid = cid?;
             let pin = pins
                 .get(&cid)?
                 .map_or(Ok(FormerPin::unknown(cid)), |pin| FormerPin::described(pin, &tree))?;
             Ok(FormerPin { cluster: Some(cluster), ..pin })
-        }))
+        };
+        let recorded = rows(Table::Local).map(|row| crate::rpc::cid_of(&row?.0));
+        let all = recorded.chain(rows(Table::Pins).filter_map(|row| row.and_then(unrecorded).transpose()));
+        if !self.exists()? {
+            return self.append(all.map(described));
+        }
+        // An earlier cluster may have deleted what this one has kept, so a pin must not stay listed under that cluster.
+        let renewed = |old: FormerPin| match pins.get(&old.cid)? {
+            Some(pin) if is_to_hold(&pin) || is_tracked(&pin.cid)? => Ok(None),
+            Some(pin) => described(Ok(pin.cid)).map(Some),
+            None => Ok((!is_tracked(&old.cid)?).then_some(old)),
+        };
+        let earlier = self.read()?.filter_map(|old| old.and_then(renewed).transpose());
+        durable::write_private_with(&self.0, |out| self.write(out, earlier.chain(all.map(described))))
     }
 
     pub fn exists(&self) -> Result<bool> {
         lookup::exists(&self.0)
+    }
+
+    /// A damaged line is `None`.
+    pub fn cids(&self) -> Result<impl Iterator<Item = Result<Option<Cid>>>> {
+        Ok(self.read_with_gaps()?.map(|pin| Ok(pin?.map(|pin| pin.cid))))
     }
 
     pub(super) fn append(&self, pins: impl Iterator<Item = Result<FormerPin>>) -> Result<()> {
@@ -169,21 +188,26 @@ impl LeftoverList {
     }
 
     pub(super) fn read(&self) -> Result<impl Iterator<Item = Result<FormerPin>> + Send> {
+        Ok(self.read_with_gaps()?.filter_map(Result::transpose))
+    }
+
+    fn read_with_gaps(&self) -> Result<impl Iterator<Item = Result<Option<FormerPin>>> + Send> {
         let (path, mut current) = (self.0.display().to_string(), None);
         let file = match File::open(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             opened => Some(opened.context(&path)?),
         };
         let mut parse = move |line: std::io::Result<Vec<u8>>| {
-            match serde_json::from_slice(&line.context(&path)?) {
+            let line = line.context(&path)?;
+            match serde_json::from_slice(&line) {
                 Ok(Line::Pin { cid, name, common, claims }) => {
-                    return Ok(cid.parse().ok().map(|cid| FormerPin {
+                    return Ok(Some(cid.parse().ok().map(|cid| FormerPin {
                         cid,
                         name,
                         is_common: common,
                         claims,
                         cluster: current,
-                    }))
+                    })))
                 }
                 Ok(Line::Cluster { format: FORMAT, cluster }) => current = cluster,
                 Ok(Line::Cluster { .. }) => {
@@ -191,7 +215,10 @@ impl LeftoverList {
                         "{path} was written by a newer pinfold: use that one"
                     )))
                 }
-                Err(_) => current = None,
+                Err(_) => {
+                    current = None;
+                    return Ok((!line.is_empty()).then_some(None));
+                }
             }
             Ok(None)
         };
@@ -204,9 +231,13 @@ impl LeftoverList {
 mod tests {
     use super::*;
     use libp2p::PeerId;
+    use pinfold_base::clock::Timestamp;
     use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
     use pinfold_state::store::memory::MemoryState;
-    use pinfold_state::{Member, RaftRole, Recovery};
+    use pinfold_state::store::WriteBatch;
+    use pinfold_state::tree::{Op, RestoreClaim, RestoreStep, TreeChange};
+    use pinfold_state::{version, Command, Member, PinChange, RaftRole, RaiseVersion, Recovery};
+    use std::collections::BTreeMap;
 
     #[test]
     fn only_a_cluster_that_has_all_of_a_boards_log_continues_it() {
@@ -238,12 +269,65 @@ mod tests {
         }
     }
 
+    fn former(cluster_id: u64) -> FormerCluster {
+        FormerCluster { cluster_id, raft_id: 1, last: None, covered_by: None }
+    }
+
+    /// The state after these commands, on a board that has pinned the `tracked` CIDs.
+    fn state_after(commands: Vec<Command>, tracked: &[Cid]) -> Arc<dyn StateStore> {
+        let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
+        let mut machine = StateMachine::open(state.clone()).unwrap();
+        for (index, command) in
+            (1..).zip([Command::Version(RaiseVersion(version::SPOKEN))].into_iter().chain(commands))
+        {
+            machine.apply_entry(Applied { index, term: 1 }, &command.encode()).unwrap().0.unwrap();
+        }
+        let rows = tracked.iter().map(|cid| (Table::Local, cid.to_bytes(), Some(Vec::new())));
+        state.write(WriteBatch::new(rows.collect(), None)).unwrap();
+        state
+    }
+
+    fn pinning(cids: &[Cid]) -> Command {
+        Command::Pin(PinChange::Claim(
+            cids.iter().map(|cid| Pin::new(*cid, Timestamp::from_secs(5))).collect(),
+        ))
+    }
+
+    #[test]
+    fn what_an_unfinished_restore_keeps_may_be_private() {
+        let folder = tempfile::tempdir().unwrap();
+        let (list, cids) = (LeftoverList::in_folder(folder.path()), [1, 2].map(|n| cid_of(1, RAW, &[n])));
+        let claim = RestoreClaim { restore: 7, bytes: 1, was_public: false, needs_label: false };
+        let record = Pin::new(cids[1], Timestamp::from_secs(5)).encode();
+        let ops = [RestoreStep::Renew(7), RestoreStep::Claim { claim, record }].map(Op::Restore).to_vec();
+        let state = state_after(vec![pinning(&cids[..1]), Command::Tree(TreeChange { at: 5, ops })], &cids);
+        list.record(&state, former(1)).unwrap();
+        let listed =
+            BTreeMap::from_iter(list.read().unwrap().map(Result::unwrap).map(|pin| (pin.cid, pin.is_common)));
+        assert_eq!(listed, [(cids[0], true), (cids[1], false)].into());
+        // An export has no such pins, and must not count them.
+        assert_eq!(pinfold_state::transfer::export(&PinReader::new(state), &mut Vec::new()), Ok(1));
+    }
+
+    #[test]
+    fn a_pin_is_listed_once_under_the_last_cluster_that_knew_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let list = LeftoverList::in_folder(folder.path());
+        let cids @ [held, elsewhere, unpinned, _undecided] = [1, 2, 3, 4].map(|n| cid_of(1, RAW, &[n]));
+        list.record(&state_after(vec![pinning(&cids)], &cids), former(1)).unwrap();
+        list.record(&state_after(vec![pinning(&[held, elsewhere])], &[held, unpinned]), former(2)).unwrap();
+        let listed = Vec::from_iter(list.read().unwrap().map(Result::unwrap));
+        let clusters =
+            |cid| Vec::from_iter(listed.iter().filter(|pin| pin.cid == cid).map(|pin| pin.cluster.unwrap()));
+        assert_eq!(cids.map(clusters), [2, 2, 2, 1].map(|id| vec![former(id)]));
+    }
+
     #[test]
     fn damage_never_attributes_a_pin_to_another_cluster() {
         let folder = tempfile::tempdir().unwrap();
         let list = LeftoverList::in_folder(folder.path());
         let [first, second, third] = [1, 2, 3].map(|n| FormerPin {
-            cluster: Some(FormerCluster { cluster_id: n.into(), raft_id: 1, last: None, covered_by: None }),
+            cluster: Some(former(n.into())),
             name: "two\nlines".into(),
             ..FormerPin::unknown(cid_of(1, RAW, &[n]))
         });

@@ -10,6 +10,7 @@ use pinfold_base::types::{ConsensusHealth, GlobalPinInfo, TrackerStatus};
 use pinfold_client::form::MultipartWriter;
 use pinfold_client::progress::Progress;
 use pinfold_cluster::{BoardScrub, BoardVitals};
+use pinfold_ipfs::unixfs::hash::RAW;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fs::File;
@@ -34,7 +35,6 @@ const STAMP_INTERVAL: usize = 4096;
 /// The number of bytes used to find a block on disk; enough to be unique.
 const NEEDLE: usize = 64;
 /// The multicodec of raw blocks, and the multihash that holds its content itself.
-const RAW: u64 = 0x55;
 const IDENTITY: u64 = 0;
 
 /// How much is done. A phase ends at its count or after its time, so a slow board does less instead of taking
