@@ -13,7 +13,8 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::spill::{FingerprintSet, Sorter};
 use pinfold_base::types::RenamedPath;
 use pinfold_state::tree::{
-    Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, STAGED,
+    deleted_files, Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors,
+    RestoreLookup as _, StoredCid, STAGED,
 };
 
 /// Large subtrees take turns, one log entry each. Many at once would delay every other write beyond its time
@@ -78,6 +79,8 @@ impl Files {
             let id = new_id()?;
             let copies = own_copies(entry);
             let terms = EntryTerms::default();
+            let (content, keeper) =
+                if self.may_lack_files(entry)? { (None, None) } else { (entry.content, entry.keeper) };
             Ok::<_, Error>(Entry {
                 id,
                 line: id,
@@ -86,6 +89,8 @@ impl Files {
                 origin: None,
                 copies,
                 terms,
+                content,
+                keeper,
                 ..entry.clone()
             })
         };
@@ -108,6 +113,12 @@ impl Files {
             }
         }
         Ok(subtree)
+    }
+
+    /// Whether a restore has given this folder its CID, but perhaps not all of its files.
+    fn may_lack_files(&self, entry: &Entry) -> Result<bool> {
+        let Some(StoredCid(pin)) = entry.keeper.filter(|_| entry.is_folder()) else { return Ok(false) };
+        Ok(self.tree.restore_claim(&pin)?.is_some() || deleted_files::are_missing(&self.tree, &pin)?)
     }
 
     /// Builds a subtree in [`STAGED`]. The last operations stay in the batch.

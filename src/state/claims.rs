@@ -10,7 +10,7 @@
 
 use super::codec::FORMAT_9;
 use super::transaction::{ApplyError, ApplyResult, Transaction};
-use super::tree::{self, Lookup, ReplicationFactors};
+use super::tree::{self, direct_pins, Lookup, ReplicationFactors};
 use super::{version, Event, Member, Pin, PinRequest};
 use crate::store::{record, Table};
 use cid::Cid;
@@ -98,6 +98,10 @@ impl ClaimShares {
         })
     }
 
+    fn has_unmarked_pin(&self) -> bool {
+        self.pin.is_some_and(|pin| pin.public.is_none())
+    }
+
     fn all(&self) -> impl Iterator<Item = ClaimShare> {
         [self.pin, self.requests, self.files].into_iter().flatten()
     }
@@ -117,6 +121,8 @@ pub(super) struct Claims {
     is_direct_later: bool,
     /// Whether the CID is in the index of [replaced pins](super::replacement), or has to enter it.
     pub(super) is_indexed: bool,
+    /// Whether the plain pin is [deepened](direct_pins). That ends when it gets a mark.
+    pub(super) is_deepened: bool,
 }
 
 impl Transaction {
@@ -137,9 +143,11 @@ impl Claims {
 
     pub(super) fn of(txn: &Transaction, record: Pin) -> Result<Claims> {
         let is_indexed = record.replacements().next().is_some() && txn.speaks(version::REPLACEMENTS)?;
+        let shares = ClaimShares::of(txn, &record)?;
         // A replaced claim gives the record its label only while there is no other.
         Ok(Claims {
-            shares: ClaimShares::of(txn, &record)?,
+            is_deepened: shares.has_unmarked_pin() && direct_pins::is_deepened(txn, &record.cid)?,
+            shares,
             was_for_files: !record.has_open_claim(),
             is_direct_later: is_indexed && record.is_direct_later() && txn.speaks(version::HIDDEN_CLAIMS)?,
             record,
@@ -187,12 +195,11 @@ impl Claims {
         let marks_added = !on || self.shares.pin.is_none();
         let has_added = marks_added && tree::mark_added(txn, &self.record.cid, on)?;
         let ClaimShares { pin, requests, files } = &mut self.shares;
-        let count = if on { usize::from(!has_added) } else { usize::MAX };
-        for share in [pin, files, requests].into_iter().flatten().take(count) {
-            share.public = Some(on);
-        }
         if !on {
+            files.iter_mut().for_each(|files| files.public = Some(false));
             self.mark_pins_private();
+        } else if let Some(share) = [pin, files, requests].into_iter().flatten().find(|_| !has_added) {
+            share.public = Some(true);
         }
         self.keep(txn)
     }
@@ -223,6 +230,12 @@ impl Claims {
         }
         self.shares.requests.take_if(|_| self.record.requests.is_empty());
         self.record.only_requested = self.shares.pin.is_none();
+        // A replacement turns the plain pin into a request, which would share all of the content.
+        if let Some(requests) =
+            self.shares.requests.as_mut().filter(|_| self.is_deepened && self.record.only_requested)
+        {
+            requests.public.get_or_insert(false);
+        }
         if self.shares.files.is_none() {
             tree::deleted_files::forget(txn, &cid)?;
         }
@@ -234,6 +247,7 @@ impl Claims {
             if self.was_for_files || self.record.mark() == Some(false) {
                 super::private_garbage::note(txn)?;
             }
+            self.store_deepened(txn)?;
             txn.put(Table::Pins, cid.to_bytes(), None)?;
             txn.replace(key(&cid), None)?;
             return Ok(Event::Unpinned(Arc::new(self.record)));
@@ -278,8 +292,16 @@ impl Claims {
             txn.put_pin(pin)?;
         }
         let is_implied = ClaimShares::implied(txn, pin)? == self.shares;
+        self.store_deepened(txn)?;
         txn.replace(key(&cid), (!is_implied).then(|| record::encode(FORMAT_9, &self.shares)))?;
         Ok(Event::Moved(Arc::new(self.record)))
+    }
+
+    fn store_deepened(&self, txn: &mut Transaction) -> Result<()> {
+        if self.is_deepened {
+            direct_pins::set_deepened(txn, &self.record.cid, self.shares.has_unmarked_pin())?;
+        }
+        Ok(())
     }
 
     /// Names the record after a claim that is left.

@@ -14,6 +14,7 @@ pub use rotation::BackupRotation;
 pub use stop_lists::backup_if_changed;
 
 use super::codec::{MAX_ALLOCATIONS, MAX_METADATA_BYTES};
+use super::tree::transfer::pin_in;
 use super::tree::Viewer;
 use super::PinReader;
 use pinfold_base::error::{Context as _, Result};
@@ -28,10 +29,14 @@ const _: () = assert!(6 * MAX_METADATA_BYTES + 64 * MAX_ALLOCATIONS + (512 << 10
 
 /// Writes all pins, one per line, together with the file tree. Returns the number of pins.
 pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
+    let (mut count, mut last) = (0, Vec::new());
     for line in state.tree().export(Viewer::Board) {
-        out.write_all(&line?).context("writing the export")?;
+        let line = line?;
+        out.write_all(&line).context("writing the export")?;
+        count += u64::from(pin_in(&line) != pin_in(&last));
+        last = line;
     }
-    Ok(state.count())
+    Ok(count)
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 29;
+pub const SPOKEN: u16 = 30;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -124,9 +124,13 @@ pub const HIDDEN_GARBAGE: u16 = 28;
 /// members note [which Kubos they use](super::kubo_uses).
 pub const SPLIT_MARKS: u16 = 29;
 
+/// From this version on, a direct pin that common files make recursive [shares nothing by itself](super::tree::direct_pins),
+/// and a folder of a discarded restore does not count as whole.
+pub const DEEPENED_PINS: u16 = 30;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 29] = [
+const RELEASES: [((u64, u64), u16); 30] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -156,6 +160,7 @@ const RELEASES: [((u64, u64), u16); 29] = [
     ((0, 32), SOURCE_IDENTITIES),
     ((0, 33), HIDDEN_GARBAGE),
     ((0, 34), SPLIT_MARKS),
+    ((0, 35), DEEPENED_PINS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -316,8 +321,9 @@ mod tests {
             ("0.32.0", 27),
             ("0.33.0", 28),
             ("0.34.0", 29),
-            ("0.99.0+git", 29),
-            ("7.0.0", 29),
+            ("0.35.0", 30),
+            ("0.99.0+git", 30),
+            ("7.0.0", 30),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

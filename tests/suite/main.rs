@@ -177,6 +177,7 @@ mod public {
     mod catalogue;
     mod codecs;
     mod connections;
+    mod direct_folders;
     mod direct_search;
     mod ended_marks;
     mod faults;

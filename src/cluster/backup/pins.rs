@@ -31,7 +31,7 @@ use pinfold_ipfs::{car, unixfs};
 use pinfold_peer::timers::Timers;
 
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{RestoreId, RestoreLookup as _, StoredCid};
+use pinfold_state::tree::{direct_pins, RestoreId, RestoreLookup as _, StoredCid};
 use pinfold_state::{Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -407,7 +407,9 @@ async fn complete(
         return service.local.consensus().propose(Command::Public(private)).await.map(|_| false);
     }
     // The end of the restore marks what only it keeps so far.
-    if line.may_mark && !service.local.tree().is_only_restored(&stored)? {
+    let tree = service.local.tree();
+    let opens_more = line.pin.is_first_block_only() && direct_pins::is_deepened(&tree, &cid)?;
+    if line.may_mark && !opens_more && !tree.is_only_restored(&stored)? {
         files.mark_pin(cid, true).await?;
     }
     Ok(!line.may_mark)

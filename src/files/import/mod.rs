@@ -144,6 +144,8 @@ struct Destination {
     access: Option<FolderAccess>,
     /// Whether this restore created the folder.
     is_new: bool,
+    /// Whether an entry has been left out.
+    has_gap: bool,
     /// Whether the folder is being rebuilt exactly as saved, and so keeps its CID and modification time.
     rebuilds: bool,
     form: FolderForm,
@@ -284,7 +286,7 @@ impl TreeMerge {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
             _ => joined(&parent.path, &entry.name),
         };
-        let is_folder = entry.is_folder();
+        let (is_folder, name) = (entry.is_folder(), entry.name.clone());
         let mut level = FolderLevel {
             saved_id: entry.id,
             path,
@@ -298,7 +300,7 @@ impl TreeMerge {
             match Box::pin(self.place(saved, &mut level, may_defer)).await {
                 Err(error) if error.kind().is_deterministic() => {
                     self.queue.fail(level.path.clone(), &error);
-                    self.note_gap().await?;
+                    self.note_gap(&name).await?;
                 }
                 placed => placed?,
             }
@@ -310,7 +312,7 @@ impl TreeMerge {
     async fn place(&mut self, mut saved: SavedEntry, level: &mut FolderLevel, may_defer: bool) -> Result<()> {
         if self.has_expired(&mut saved.record)? {
             self.queue.report_change(MergeChange::new(ChangeKind::Expired, &level.path));
-            return self.note_gap().await;
+            return self.note_gap(&saved.record.entry.name).await;
         }
         let MatchedName { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
         let entry = &saved.record.entry;
@@ -353,7 +355,7 @@ impl TreeMerge {
             return self.complete(&twin, &saved, level).await;
         }
         if elsewhere.is_some() || saved.is_ancestor {
-            self.note_gap().await?;
+            self.note_gap(&entry.name).await?;
             return match known {
                 Some(known) if !entry.is_folder() => self.heal(&known.node, &saved, &level.path).await,
                 known => {
@@ -472,6 +474,7 @@ impl TreeMerge {
             id: entry.id,
             access: if to.id == ROOT { entry.access().cloned() } else { to.access.clone() },
             is_new: true,
+            has_gap: false,
             rebuilds: rebuilds || self.level().is_removed,
             form: entry.as_folder().map(|folder| folder.form).unwrap_or_default(),
             is_ordinary: true,
@@ -550,13 +553,18 @@ impl TreeMerge {
     }
 
     /// Marks the innermost folder as modified: an entry was left out, so its saved CID no longer matches.
-    async fn note_gap(&mut self) -> Result<()> {
+    async fn note_gap(&mut self, name: &str) -> Result<()> {
+        let tree = self.files.tree.clone();
         let level = self.level();
         let MergeTarget::At(to) = &mut level.place else { return Ok(()) };
-        if !to.is_new || !to.rebuilds || level.is_removed {
+        if to.has_gap || !to.rebuilds || level.is_removed {
             return Ok(());
         }
-        to.is_new = false;
+        // An existing folder with that CID has the entry, unless an earlier restore has stopped in it.
+        if !to.is_new && Name::new(name).map_or(Ok(None), |name| tree.child(to.id, &name.key))?.is_some() {
+            return Ok(());
+        }
+        to.has_gap = true;
         let changed = Op::Set(to.id, EntrySetting::Form(to.form));
         self.queue.push(vec![changed], None).await
     }

@@ -41,12 +41,19 @@ pub fn token_id(token: &Token) -> u64 {
     derived_id("token", &format!("{}/{}", token.name, token.created))
 }
 
-/// The next claims of restores, each with whether entries need only parts of its pin. Blocks.
-fn claims_after(tree: &Tree, after: Option<&Cid>) -> Result<Vec<(Cid, RestoreClaim, bool)>> {
+/// The next claims of restores, each with whether entries may need only parts of its pin. Blocks.
+fn claims_after(
+    tree: &Tree,
+    after: Option<&Cid>,
+    is_complete: bool,
+) -> Result<Vec<(Cid, RestoreClaim, bool)>> {
     let can_note = tree.speaks(version::RESTORED_DELETIONS)?;
     let judged = |(cid, claim): (Cid, RestoreClaim)| {
-        let is_whole =
-            |path: NodePath| Ok(path.node.cid() == Some(cid) || path.node.preview == Some(StoredCid(cid)));
+        // A folder has its CID before its files are back.
+        let is_whole = |path: NodePath| {
+            let has_cid = path.node.cid() == Some(cid) || path.node.preview == Some(StoredCid(cid));
+            Ok(has_cid && (is_complete || !path.node.is_folder()))
+        };
         Ok((cid, claim, can_note && tree.needs(&cid)? && !tree.any_user(&cid, is_whole)?))
     };
     tree.restore_claims(after, Command::MAX_BATCH)?.into_iter().map(judged).collect()
@@ -131,7 +138,7 @@ impl Files {
         let (mut after, mut batch, mut has_released) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();
-            let page = runtime::unblock(move || claims_after(&tree, after.as_ref())).await?;
+            let page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
             let Some((last, ..)) = page.last() else { break };
             after = Some(*last);
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {

@@ -13,6 +13,7 @@
 //! | `read_grant` | whether a running download may go on |
 //! | `quota` | what counts towards a quota |
 //! | `public` | marks for the public network |
+//! | `shared_copies` | what is still served of a private mirror |
 
 pub(super) mod access;
 mod actions;
@@ -26,3 +27,4 @@ pub(super) mod quota;
 pub(super) mod read_grant;
 pub(super) mod reading;
 mod scope;
+mod shared_copies;

@@ -3,7 +3,7 @@
 use super::access::audited;
 use crate::{Files, WriteTarget};
 use cid::Cid;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures::TryStreamExt as _;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
@@ -13,7 +13,6 @@ use pinfold_peer::principal::Principal;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
 use pinfold_state::{mark_in, version, ClaimShares};
-use std::collections::HashSet;
 
 fn marking(what: &str, public: bool) -> String {
     format!("marked {what} as {}", if public { "public" } else { "private" })
@@ -77,8 +76,7 @@ impl Files {
         self.check_private(what)?;
         self.unmark(what).await?;
         if self.is_mirrored(what)? {
-            let (files, top) = (self.clone(), what.node.clone());
-            return runtime::unblock(move || files.note_if_still_shared(top)).await;
+            return self.note_if_still_shared(&what.node).await;
         }
         let is_common = Viewer::Other.sees(what.access());
         let Some(node) = self.tree.node(what.node.id)?.filter(|_| is_common) else { return Ok(None) };
@@ -90,29 +88,6 @@ impl Files {
             )));
         };
         self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
-        Ok(None)
-    }
-
-    /// A mirrored file has no mark if the cluster was sharing its content when it came. Names the first such file at
-    /// or below `top`. Blocks.
-    fn note_if_still_shared(&self, top: Node) -> Result<Option<String>> {
-        let below = self.tree.walk(top.id).map(|found| found.map(|(_, node)| node));
-        // Judging an unmarked pin visits all of its entries, so identical files must not repeat it.
-        let mut judged = HashSet::new();
-        for node in std::iter::once(Ok(top)).chain(below) {
-            let node = node?;
-            let pin = node.cid().map_or(Ok(None), |cid| self.service.local.find(&cid))?;
-            let Some(pin) = pin.filter(|pin| pin.mark() != Some(false) && judged.insert(pin.cid)) else {
-                continue;
-            };
-            if self.service.network.is_public_anywhere(&pin) {
-                return Ok(Some(here(format!(
-                    "the content of {:?} is still shared outside the mirror: `pinfold private {}` ends that, and this \
-                     command then names any other",
-                    node.name, pin.cid
-                ))));
-            }
-        }
         Ok(None)
     }
 
@@ -171,7 +146,7 @@ impl Files {
     /// Ends every public mark on an entry and below it. Returns whether there were any.
     #[boxed]
     pub(crate) async fn end_marks(&self, top: &Node) -> Result<bool> {
-        let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
+        let mut nodes = self.with_descendants(top);
         let (mut batch, mut has_any) = (OpBatch::default(), false);
         let marked = self.service.local.publicity()?.entries;
         let unmarks_content = self.tree.speaks(version::ENDING_MARKS)?;

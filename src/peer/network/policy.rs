@@ -11,8 +11,8 @@ use pinfold_public::PublicRoot;
 use pinfold_state::roster::Roster;
 use pinfold_state::tree::mirrors::{MirrorLookup as _, Mirroring};
 use pinfold_state::tree::{
-    deleted_files, Lookup as _, NodePath, RestoreLookup as _, StoredCid, Tree, Viewer, DISCARDED, LINKED,
-    REMOVED, ROOT,
+    deleted_files, direct_pins, Lookup as _, NodePath, RestoreLookup as _, StoredCid, Tree, Viewer,
+    DISCARDED, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinMode, PinReader, PinType};
 
@@ -93,7 +93,7 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref())
             || is_private_preview(pin, &node_path, tree)?)
     })?;
-    if !has_private && pin.has_open_claim_in(tree)? {
+    if !has_private && pin.has_open_claim_in(tree)? && !direct_pins::is_deepened(tree, &pin.cid)? {
         return Ok(true);
     }
     let is_shared = if has_private {
@@ -102,7 +102,7 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         is_used_whole || is_used && !has_removed && !deleted_files::are_in(tree, &pin.cid)?
     };
     // A folder that is being restored has its CID before it is known which of its files come back.
-    Ok(is_shared && tree.restore_claim(&pin.cid)?.is_none())
+    Ok(is_shared && tree.restore_claim(&pin.cid)?.is_none() && !deleted_files::are_missing(tree, &pin.cid)?)
 }
 
 /// A link that has ended with its user is discarded only later, and a restore can bring one back without its token.

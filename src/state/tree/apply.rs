@@ -131,6 +131,9 @@ impl<'d> TreeEditor<'d> {
                 self.unmark_if_hidden(&path, folder)?;
                 self.restrict_versions(&path.node)?;
                 self.unstaged = Some(what.id).filter(|_| path.area() == STAGED);
+                if let Some(keeper) = self.unstaged.and(path.node.keeper) {
+                    self.recheck_direct_pin(keeper.0)?;
+                }
                 if path.area() == ROOT && line != path.node.line && !self.replaced.contains_key(&line) {
                     self.note_private_line(line)?;
                 }

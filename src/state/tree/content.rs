@@ -59,12 +59,7 @@ pub fn inherits_mark(state: &impl Lookup, known: Option<&Pin>) -> Result<bool, E
     Ok(pin.private_mark().is_some() || !has_common_user(state, &pin.cid, areas)?)
 }
 
-/// Whether a common folder has a pin's content, and the claim of its files has no private mark.
-fn is_for_everybody(state: &impl Lookup, cid: &Cid, files: Option<ClaimShare>) -> Result<bool, Error> {
-    Ok(files.is_some_and(|files| files.public != Some(false)) && has_common_user(state, cid, &[ROOT])?)
-}
-
-fn has_common_user(state: &impl Lookup, cid: &Cid, areas: &[EntryId]) -> Result<bool, Error> {
+pub(super) fn has_common_user(state: &impl Lookup, cid: &Cid, areas: &[EntryId]) -> Result<bool, Error> {
     for id in state.users(cid, None, SEARCHED_USERS)? {
         let Some(path) = state.path_to(id)?.filter(|path| areas.contains(&path.area())) else {
             continue;
@@ -330,10 +325,7 @@ impl TreeEditor<'_> {
             if self.txn.restore_claim(&cid)?.is_none() && !self.txn.needs(&cid)? {
                 claims.shares.files = None;
             }
-            // The pin was for one block. From now on it keeps all of the content, and may outlast the entry.
-            if self.deepened.contains(&cid) && !is_for_everybody(&*self.txn, &cid, claims.shares.files)? {
-                claims.mark_pins_private();
-            }
+            self.settle_direct_pin(&mut claims)?;
             claims.needs_label = self.relabelled.contains(&cid);
             let before = claims.record.clone();
             match claims.store(self.txn)? {

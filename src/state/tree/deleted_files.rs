@@ -9,12 +9,19 @@ use crate::version;
 use cid::Cid;
 use pinfold_base::error::Result;
 
+const MISSING: &[u8] = &[1];
+
 fn key(pin: &Cid) -> Vec<u8> {
     [rows::DELETED_FILES, &pin.to_bytes()].concat()
 }
 
 pub fn are_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
     Ok(state.row(&key(pin))?.is_some())
+}
+
+/// Whether a restore has left files out, so that even a folder with the pin's CID may lack some.
+pub fn are_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(state.row(&key(pin))?.is_some_and(|row| row == MISSING))
 }
 
 pub fn are_in_any_pin(state: &impl Lookup) -> Result<bool> {
@@ -25,7 +32,19 @@ pub(super) fn note(txn: &mut Transaction, keeper: &Cid) -> Result<()> {
     if !txn.speaks(version::ENDING_MARKS)? {
         return Ok(());
     }
-    txn.bundle(keeper)?.pins().try_for_each(|pin| txn.replace(key(&pin), Some(Vec::new())))
+    for pin in txn.bundle(keeper)?.pins() {
+        if !are_missing(txn, &pin)? {
+            txn.replace(key(&pin), Some(Vec::new()))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn note_missing(txn: &mut Transaction, pin: &Cid) -> Result<()> {
+    if txn.speaks(version::DEEPENED_PINS)? {
+        txn.replace(key(pin), Some(MISSING.to_vec()))?;
+    }
+    Ok(())
 }
 
 pub(crate) fn forget(txn: &mut Transaction, pin: &Cid) -> Result<()> {

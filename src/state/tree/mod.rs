@@ -51,6 +51,7 @@ mod content;
 pub mod deleted_files;
 mod departure;
 mod depth;
+pub mod direct_pins;
 mod dormant;
 mod entry;
 mod expiry;

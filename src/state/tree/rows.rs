@@ -9,9 +9,10 @@
 //! | `t/a`, CID, inverted id | the [`AddedRow`](super::AddedRow) of an added entry |
 //! | `t/b`, CID | the [`Bundle`](super::Bundle) of pins that keep the entries which name this CID |
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
-//! | `t/d`, CID | nothing: this pin may hold [deleted files](super::deleted_files) |
+//! | `t/d`, CID | nothing, or 1 after a restore: this pin may hold [deleted files](super::deleted_files) |
 //! | `t/g`, multihash | nothing: this is [hidden garbage](super::hidden_garbage) |
 //! | `t/h`, id | nothing: this discarded entry was restricted |
+//! | `t/u`, CID | nothing: this direct pin is [deepened](super::direct_pins) |
 //! | `t/w`, bucket | the sorted [fingerprints](super::content_fingerprint) of files that unfinished restores hide |
 //! | `t/x`, restore | the [`UnfinishedRestore`](super::UnfinishedRestore) |
 //! | `t/y`, CID | its [`RestoreClaim`](super::RestoreClaim) |
@@ -40,6 +41,7 @@ pub(super) const KEEPER: &[u8] = b"t/k";
 pub(super) const DELETED_FILES: &[u8] = b"t/d";
 pub(super) const HIDDEN_GARBAGE: &[u8] = b"t/g";
 pub(super) const RESTRICTED_DISCARD: &[u8] = b"t/h";
+pub(super) const DEEPENED: &[u8] = b"t/u";
 pub(super) const SPLIT: &[u8] = b"t/s";
 pub(super) const LINK: &[u8] = b"t/l";
 pub(super) const MOVED: &[u8] = b"t/m";

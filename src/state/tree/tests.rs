@@ -1,4 +1,5 @@
 pub(crate) mod claims;
+mod direct_pins;
 
 use super::transfer::records_in;
 use super::*;

@@ -327,7 +327,9 @@ impl Tree {
         let shown = move |pin: Result<Pin>| {
             pin.and_then(|pin| {
                 let is_shown = tree.shows(&pin, &viewer)? && !tree.is_spare(&pin)?;
-                is_shown.then(|| tree.without_hidden_claims(pin)).transpose()
+                is_shown
+                    .then(|| super::direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?))
+                    .transpose()
             })
             .transpose()
         };
@@ -353,6 +355,11 @@ impl Tree {
         };
         std::iter::from_fn(move || next().transpose())
     }
+}
+
+/// A line of an export without its part of the tree. The last pin is repeated until the tree is complete.
+pub(crate) fn pin_in(line: &[u8]) -> &[u8] {
+    &line[..memchr::memmem::find(line, FIELD).unwrap_or(line.len())]
 }
 
 /// The length of an export without the lines that repeat its last pin; `None` if it has no tree.

@@ -234,3 +234,45 @@ fn making_a_mirrored_file_private_says_if_its_content_stays_shared() {
     boat.does(&["private", &cid]);
     assert!(!warns("Charts/a") && !warns("Charts"));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn making_a_mirror_private_names_a_shared_folder_with_the_same_content() {
+    for (scope, sharing) in [("--marked", "public Docs"), ("--marked", "public CID"), ("--all", "")] {
+        let sites =
+            Sites::of(Cluster::of(1), boards(1, &json!({})), &[("a", "also ours"), ("b", "only theirs")]);
+        let boat = sites.boards().1;
+        let stranger = Stranger::at(&boat.go_public(scope));
+        let docs = sites.harbour.local("Docs", &[("in/copy", "also ours"), ("own", "only ours")]);
+        let folder = boat.does(&["add", "-Qr", &docs]).trim().to_owned();
+        boat.runs(&sharing.replace("CID", &folder));
+        sites.trip();
+        let copy = boat.add_bytes("copy", "also ours", &["--no-pin"]);
+        becomes(true, || stranger.gets(&copy));
+        let warns = |path: &str| {
+            let output = boat.ctl(&["private", path]);
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("Docs/in/copy")
+        };
+        assert_eq!(["Charts/a", "Charts/b", "Charts"].map(warns), [true, false, true], "{scope} {sharing}");
+        boat.does(&["private", if scope == "--all" { &folder } else { "Docs" }]);
+        assert!(!warns("Charts"), "{scope} {sharing}");
+        becomes(false, || stranger.gets(&copy));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn making_a_mirror_private_names_a_link_and_another_form_of_a_cid() {
+    let sites = Sites::of(Cluster::of(1), boards(1, &json!({})), &[("a", "linked"), ("b", "pinned")]);
+    let boat = sites.boards().1;
+    boat.go_public("--all");
+    boat.does(&["add", &sites.harbour.local("Docs", &[("copy", "linked")])]);
+    let pinned = boat.add_bytes("b", "pinned", &["--no-pin"]).parse::<cid::Cid>().unwrap().into_v1().unwrap();
+    boat.runs(&format!("share Docs; rm Docs; pin add {pinned}"));
+    sites.trip();
+    for (path, note) in [("Charts/a", "by a link".to_owned()), ("Charts/b", format!("private {pinned}`"))] {
+        let said = String::from_utf8_lossy(&boat.ctl(&["private", path]).stderr).into_owned();
+        assert!(said.contains(&note), "{said}");
+    }
+}

@@ -1,5 +1,5 @@
-//! Random sequences in which one CID is only ever pinned directly, or kept as a private file. No step asks to publish
-//! more than its first block.
+//! Random sequences in which one CID is only ever pinned directly, or kept as a file or folder. No step asks
+//! to publish more than its first block.
 
 use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::dice::Dice;
@@ -14,7 +14,7 @@ const COMMANDS: [&str; 16] = [
     "pin add --no-status --mode=direct CID",
     "pin add --no-status --mode=direct --public CID",
     "pin rm --no-status CID",
-    "add --chunker=size-2 --into ann FILE",
+    "add -r --chunker=size-2 --into ann FILE",
     "share CID",
     "pin import --public LIST",
     REPLACE,
@@ -28,15 +28,18 @@ const COMMANDS: [&str; 16] = [
     "restore --no-accounts OLD",
     "pin import OLD/pinset-000001.ndjson",
 ];
+/// Half of the sequences have these too.
+const COMMON: [&str; 3] = ["add -r --chunker=size-2 FILE", "mv file ann", "rm file"];
 
 /// On `--all`, a plain pin without a mark is shared as soon as no private file has its CID.
-fn could_publish_all(board: &Peer, cid: &str) -> bool {
+/// A backup saves the pin of a common file that way.
+fn could_publish_all(board: &Peer, cid: &str, was_common: bool) -> bool {
     let (_, record) = board.request("GET", &format!("/allocations/{cid}")).expect("an answer");
     let record: Value = serde_json::from_str(&record).expect("JSON");
     record["mode"] == "recursive"
         && match record["metadata"]["pinfold.public"].as_str() {
             Some(mark) => mark == "true",
-            None => board.does(&["ls", "--pins"]).contains(cid),
+            None => !was_common && board.does(&["ls", "--pins"]).contains(cid),
         }
 }
 
@@ -45,12 +48,15 @@ fn try_sequence(mut dice: Dice) -> u64 {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
     let board = &cluster.peers[0];
     board.add_user("ann", &[]);
-    let file = format!("{}/file", cluster.local("local", &[("file", "several blocks")]));
-    let cid = board.does(&["add", "-Q", "--no-pin", "--chunker=size-2", &file]).trim().to_owned();
+    let inside = *dice.pick(&["file", "file/inner"]);
+    let file = format!("{}/file", cluster.local("local", &[(inside, "several blocks")]));
+    let cid = board.does(&["add", "-Qr", "--no-pin", "--chunker=size-2", &file]).trim().to_owned();
     let list = format!("{}/list", cluster.local("local", &[("list", &format!("{cid} direct\n"))]));
     let (mut backups, mut succeeded) = (Vec::<String>::new(), 0);
+    let was_common = *dice.pick(&[false, true]);
+    let commands = [&COMMANDS[..], if was_common { &COMMON } else { &[] }].concat();
     for step in 0..STEPS {
-        let (command, new) = (*dice.pick(&COMMANDS), cluster.local(&format!("backup{step}"), &[]));
+        let (command, new) = (*dice.pick(&commands), cluster.local(&format!("backup{step}"), &[]));
         let old = if backups.is_empty() { &new } else { dice.pick(&backups) };
         let words = command.split(' ').map(|word| match word {
             "FILE" => file.clone(),
@@ -70,7 +76,7 @@ fn try_sequence(mut dice: Dice) -> u64 {
         eprintln!("step {step}: {command} ({is_done}), with OLD = {old}");
         succeeded += u64::from(is_done);
         backups.extend((is_done && command.ends_with("NEW")).then_some(new));
-        assert!(!could_publish_all(board, &cid), "after step {step}");
+        assert!(!could_publish_all(board, &cid, was_common), "after step {step}");
     }
     succeeded
 }

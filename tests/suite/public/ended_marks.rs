@@ -6,7 +6,7 @@ use crate::support::http::send;
 use crate::support::logins::{open_to_users, Login};
 use crate::support::public::{confine, Stranger};
 
-fn public_board(scope: &str) -> (Cluster, Stranger) {
+pub(super) fn public_board(scope: &str) -> (Cluster, Stranger) {
     let cluster = Cluster::with(1, |_, config| {
         confine(config);
         open_to_users(config);
@@ -18,7 +18,7 @@ fn public_board(scope: &str) -> (Cluster, Stranger) {
 
 /// The board has reviewed all earlier changes once it serves a later file.
 #[track_caller]
-fn assert_withheld(board: &Peer, stranger: &Stranger, cid: &str, case: &str) {
+pub(super) fn assert_withheld(board: &Peer, stranger: &Stranger, cid: &str, case: &str) {
     let later = board.add_bytes("later", format!("after {case}"), &["--public"]);
     becomes(true, || stranger.gets(&later));
     assert!(!stranger.gets(cid), "{case}");
@@ -150,7 +150,11 @@ fn a_direct_pin_publishes_no_private_file() {
 
     let common = pin_first_block(board, "common", &["--public"]);
     add_in_pieces(board, "common", &[]);
-    assert_eq!(mark(board, &common), "true");
+    assert_withheld(board, &stranger, &common, "a common file");
+    let small = board.add_bytes("small", "one block", &["--no-pin"]);
+    board.does(&["pin", "add", "--mode=direct", "--public", &small]);
+    board.add_bytes("small", "one block", &[]);
+    assert_eq!(mark(board, &small), "true");
 
     for commands in [
         "restore --accounts OLDER; restore --accounts NEWER",
@@ -218,6 +222,6 @@ fn pin_first_block(board: &Peer, text: &str, flags: &[&str]) -> String {
     cid
 }
 
-fn mark(board: &Peer, cid: &str) -> serde_json::Value {
+pub(super) fn mark(board: &Peer, cid: &str) -> serde_json::Value {
     board.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"].take()
 }

@@ -160,3 +160,29 @@ fn nothing_returns_from_removed_to_a_shared_folder_unannounced() {
     board.does(&["restore", "--only=site/secret", &backup]);
     assert!(board.names("site").is_empty() && board.does(&["removed"]).contains("site/secret"));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
+    for ending in ["restore --discard", "restore BACKUP", "cp trip copy; restore BACKUP"] {
+        let mut home = home(&json!({}));
+        home.peers[0].split_batches();
+        let board = &home.peers[0];
+        board.add_user("ann", &[]);
+        let files = [("a", "one"), ("b", "two"), ("c", "three"), ("z", "private by now")];
+        let (folder, backup) = (board.does(&["add", "-Q", &home.local("trip", &files)]), back_up(&home));
+        let moved = board.does(&["ls", "--cid", "trip/z"]);
+        board.runs("public --all; mv trip/z ann; rm trip; removed --empty");
+        let is_pinned = || board.request("GET", &format!("/allocations/{folder}")).unwrap().0 == 200;
+        becomes(false, is_pinned);
+        for commits in (1..).take_while(|_| !board.ctl(&["ls", "trip/a"]).status.success()) {
+            board.stopping_after(commits, || board.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+        }
+        assert!(!board.ctl(&["ls", "trip/c"]).status.success());
+        board.runs(&ending.replace("BACKUP", &backup));
+        becomes(false, || {
+            assert_eq!(status(board, &moved), 404, "{ending}");
+            is_pinned()
+        });
+    }
+}

@@ -1,0 +1,89 @@
+//! Direct pins that files have made recursive, because a CID has one record with one mode.
+//!
+//! Such a pin was asked for one block, so it must never publish the rest. It usually gets a private mark. That would hide
+//! common files too, so while there are any, or while the place of the files is still open, the pin is only *deepened*: it
+//! has no mark, and its content is public only if the files are.
+
+use super::apply::TreeEditor;
+use super::content::has_common_user;
+use super::{is_common, rows, EntryKind, Lookup, NodePath, RestoreLookup as _, Tree, ROOT, STAGED};
+use crate::claims::Claims;
+use crate::transaction::Transaction;
+use crate::{version, Pin};
+use cid::Cid;
+use pinfold_base::error::Result;
+
+/// A link adds at least this many bytes to a block.
+const SHORTEST_LINK: u64 = 36;
+
+fn key(pin: &Cid) -> Vec<u8> {
+    [rows::DEEPENED, &pin.to_bytes()].concat()
+}
+
+pub fn is_deepened(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(state.row(&key(pin))?.is_some())
+}
+
+pub(crate) fn set_deepened(txn: &mut Transaction, pin: &Cid, on: bool) -> Result<()> {
+    txn.replace(key(pin), on.then(Vec::new))
+}
+
+/// An export has no deepened pins. It marks one as private, unless a common folder has all of its content.
+pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
+    let cid = pin.cid;
+    let is_whole =
+        |path: NodePath| Ok(path.area() == ROOT && path.node.cid() == Some(cid) && is_common(path.access()));
+    if pin.mark().is_none()
+        && !pin.only_requested
+        && is_deepened(tree, &cid)?
+        && (tree.restore_claim(&cid)?.is_some() || !tree.any_user(&cid, is_whole)?)
+    {
+        pin.set_mark(Some(false));
+    }
+    Ok(pin)
+}
+
+fn is_single_block(path: &NodePath, pin: &Cid) -> bool {
+    let file = &path.node;
+    file.body == EntryKind::File
+        && file.content.is_some_and(|content| {
+            content.cid.0 == *pin && content.dag_size < file.size.saturating_add(SHORTEST_LINK)
+        })
+}
+
+impl TreeEditor<'_> {
+    /// Call this when the files of a pin have got their place.
+    pub(super) fn recheck_direct_pin(&mut self, pin: Cid) -> Result<()> {
+        if is_deepened(&*self.txn, &pin)? {
+            self.dirty_pins.entry(pin).or_default();
+        }
+        Ok(())
+    }
+
+    pub(super) fn settle_direct_pin(&self, claims: &mut Claims) -> Result<()> {
+        let (state, cid) = (&*self.txn, claims.record.cid);
+        let was_direct = self.deepened.contains(&cid);
+        if !was_direct && !claims.is_deepened {
+            return Ok(());
+        }
+        let may_share = claims.shares.files.is_some_and(|files| files.public != Some(false));
+        let is_for_everybody = may_share && has_common_user(state, &cid, &[ROOT])?;
+        let newest = state.users(&cid, None, 1)?.pop().map_or(Ok(None), |id| state.path_to(id))?;
+        let can_deepen = state.speaks(version::DEEPENED_PINS)?;
+        let is_whole_pin = newest.as_ref().is_some_and(|path| is_single_block(path, &cid));
+        if was_direct && is_for_everybody && (!can_deepen || is_whole_pin) {
+            return Ok(());
+        }
+        let is_waiting =
+            newest.is_some_and(|path| path.area() == STAGED) || state.restore_claim(&cid)?.is_some();
+        let stays_unmarked = can_deepen && may_share && (is_for_everybody || is_waiting);
+        match claims.shares.pin.as_mut() {
+            Some(pin) if !was_direct => pin.public = (!stays_unmarked).then_some(false),
+            Some(pin) if stays_unmarked && claims.shares.requests.is_none() && pin.public != Some(false) => {
+                (pin.public, claims.is_deepened) = (None, true);
+            }
+            _ => claims.mark_pins_private(),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! What happens to a direct pin whose CID files need.
+
+use super::*;
+use crate::public::PublicChange;
+use crate::tree::transfer::EntryRecord;
+use crate::{version, PinMode, PinRequest, RaiseVersion};
+use cid::Cid;
+
+const DAG_PB: u64 = 0x70;
+
+fn root() -> Cid {
+    Cid::new_v1(DAG_PB, *cid("root").hash())
+}
+
+fn direct(mark: Option<bool>) -> Pin {
+    let mut pin = Pin { cid: root(), mode: PinMode::Direct, ..pin("root") };
+    pin.set_mark(mark);
+    pin
+}
+
+fn with_direct_pin(version: u16, mark: Option<bool>) -> World {
+    let mut world = World::new();
+    world.command(Command::Version(RaiseVersion(version))).expect("accepted");
+    world.pin(PinChange::Claim(vec![direct(mark)]));
+    world
+}
+
+fn write(world: &mut World, id: EntryId, folder: EntryId, mark: Option<bool>, dag_size: u64) {
+    let (content, keeper) = (Some(ContentRef { cid: StoredCid(root()), dag_size }), Some(StoredCid(root())));
+    let entry = Entry { content, keeper, size: 10, ..Entry::new(id, &id.to_string(), EntryKind::File, 3) };
+    let claim = Op::Keep(Pin { mode: PinMode::Recursive, ..direct(mark) }.encode());
+    world.apply([claim, Op::put(folder, entry, false).expect("a name")]);
+}
+
+fn record(world: &World) -> Pin {
+    PinReader::new(world.tree.0.clone()).get(&root()).expect("readable").expect("pinned")
+}
+
+fn is_deepened(world: &World) -> bool {
+    crate::tree::direct_pins::is_deepened(&world.tree, &root()).expect("readable")
+}
+
+/// A public direct pin after these steps. Folder 19 is private.
+fn after(version: u16, steps: &str) -> World {
+    let (mut world, mut last) = (with_direct_pin(version, Some(true)), 0);
+    world.apply([folder(19, ROOT), Op::Set(19, private())]);
+    let recursive = |mark| Pin { mode: PinMode::Recursive, ..direct(mark) };
+    for (id, step) in (20..).zip(steps.split(", ")) {
+        let mut put = |folder, mark, dag_size| {
+            write(&mut world, id, folder, mark, dag_size);
+            last = id;
+        };
+        match step {
+            "stage" => put(STAGED, None, 200),
+            "stage with a private mark" => put(STAGED, Some(false), 200),
+            "common" => put(ROOT, None, 200),
+            "common in one block" => put(ROOT, None, 18),
+            "private" => put(19, None, 200),
+            "link" => put(LINKED, None, 200),
+            "move to common" => world.apply([Op::moving(&world.node(last), ROOT, name("moved"))]),
+            "move to private" => world.apply([Op::moving(&world.node(last), 19, name("moved"))]),
+            "delete" => world.delete(last),
+            "restore" => {
+                let claim = RestoreClaim { restore: 7, bytes: 1, was_public: false, needs_label: false };
+                let claim = RestoreStep::Claim { claim, record: recursive(None).encode() };
+                world.apply([RestoreStep::Renew(7), claim].map(Op::Restore));
+            }
+            "release" => world.apply([Op::Restore(RestoreStep::Release(7, StoredCid(root())))]),
+            "publish" | "hide" => {
+                let marking = PublicChange::MarkPin(StoredCid(root()), step == "publish");
+                world.command(Command::Public(marking)).expect("accepted");
+            }
+            "pin again" => world.pin(PinChange::Claim(vec![recursive(None)])),
+            "unpin" => world.pin(PinChange::Remove(root())),
+            other => panic!("there is no step {other}"),
+        }
+    }
+    world
+}
+
+fn exported_mark(world: &World) -> Option<bool> {
+    crate::tree::direct_pins::for_export(&world.tree, record(world)).expect("readable").mark()
+}
+
+#[test]
+fn a_pin_is_deepened_while_its_files_are_common_or_have_no_place() {
+    for (steps, exported) in [
+        ("common", None),
+        ("common, pin again", None),
+        ("stage, move to common", None),
+        ("restore, common, release", None),
+        ("stage", Some(false)),
+        ("restore, common", Some(false)),
+        ("common, move to private", Some(false)),
+    ] {
+        let world = after(version::DEEPENED_PINS, steps);
+        assert_eq!((record(&world).mark(), is_deepened(&world)), (None, true), "{steps}");
+        assert_eq!(exported_mark(&world), exported, "{steps}");
+    }
+}
+
+#[test]
+fn otherwise_it_is_private_unless_an_admin_decides_or_it_has_one_block() {
+    let private = [
+        "private",
+        "link",
+        "stage, move to private",
+        "stage, delete",
+        "stage, hide",
+        "hide, common",
+        "stage with a private mark",
+        "common, move to private, delete",
+        "common, pin again, delete",
+        "restore, release",
+        "restore, private, release",
+    ];
+    let others =
+        [("common, publish", Some(true)), ("common in one block", Some(true)), ("common, unpin", None)];
+    for (steps, mark) in private.map(|steps| (steps, Some(false))).into_iter().chain(others) {
+        let world = after(version::DEEPENED_PINS, steps);
+        assert_eq!((record(&world).mark(), is_deepened(&world)), (mark, false), "{steps}");
+    }
+}
+
+#[test]
+fn version_29_has_no_deepened_pins() {
+    for (steps, mark) in [("stage, move to common", false), ("restore", false), ("common, delete", true)] {
+        let world = after(version::SPLIT_MARKS, steps);
+        assert_eq!((record(&world).mark(), is_deepened(&world)), (Some(mark), false), "{steps}");
+    }
+}
+
+#[test]
+fn a_pin_that_is_direct_once_its_replacement_ends_is_marked_too() {
+    let mut pin = Pin { mode: PinMode::Recursive, ..direct(Some(true)) };
+    let metadata = [(pinfold_base::types::REPLACED_BY_KEY.to_owned(), cid("next").to_string())].into();
+    pin.requests.push(PinRequest {
+        id: 1,
+        name: String::new(),
+        metadata,
+        created: pin.timestamp,
+        replaced: pin.timestamp,
+    });
+    assert!(!pin.is_first_block_only());
+    pin.set_direct_later(true);
+    assert!(pin.is_first_block_only());
+}
+
+#[test]
+fn an_imported_file_does_not_take_over_a_direct_pin() {
+    let mut world = with_direct_pin(version::DEEPENED_PINS, None);
+    let entry = Entry::new(20, "file", EntryKind::File, 3);
+    let saved = serde_json::json!({ "folder": ROOT, "entry": entry, "owns": [StoredCid(root())] });
+    let saved: EntryRecord = serde_json::from_value(saved).expect("a record");
+    assert_eq!(saved.handovers(&world.tree), Ok(Vec::new()));
+    world.pin(PinChange::Claim(vec![Pin { mode: PinMode::Recursive, ..direct(None) }]));
+    assert_eq!(saved.handovers(&world.tree), Ok(vec![Op::TakeOver(StoredCid(root()), 0)]));
+}

@@ -1,0 +1,125 @@
+//! A folder whose root has a direct pin before its entries arrive.
+
+use super::ended_marks::{assert_withheld, mark, public_board};
+use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::http::send;
+
+struct Folder {
+    path: String,
+    root: String,
+    file: String,
+}
+
+/// A local folder with more files than the state looks at, and a direct pin of its root.
+fn pin_root(cluster: &Cluster, place: &str, flags: &[&str]) -> Folder {
+    let board = &cluster.peers[0];
+    let files = Vec::from_iter((0..40).map(|number| (format!("f{number}"), format!("{place} {number}"))));
+    let path = cluster.local(place, &Vec::from_iter(files.iter().map(|(name, text)| (&**name, &**text))));
+    let root = board.does(&["add", "-Qr", "--no-pin", &path]).trim().to_owned();
+    board.does(&[&["pin", "add", "--mode=direct", "--wait", &root], flags].concat());
+    Folder { path, root, file: board.add_bytes("file", &files[0].1, &["--no-pin"]) }
+}
+
+fn add(board: &Peer, folder: &Folder, flags: &[&str]) {
+    board.does(&[&["add", "-r", &folder.path], flags].concat());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upload_is_shared_if_it_is_common_and_replaces_nothing_private() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    board.put("ann/other", "another private file");
+    let older = cluster.local("older/replaced", &[("f0", "marked as private")]);
+    let cid = board.does(&["add", "-Qr", &older]);
+    board.runs(&format!("private {}; mkdir merged", cid.trim()));
+    board.put("merged/own", "there before");
+    for (place, pin_flags, add_flags, is_shared) in [
+        ("common", &[][..], &[][..], true),
+        ("public", &["--public"], &[], true),
+        ("merged", &[], &["--merge"], true),
+        ("private", &["--public"], &["--into", "ann"], false),
+        ("marked", &["--metadata", "pinfold.public=false"], &[], false),
+        ("added", &[], &["--metadata", "pinfold.public=false"], false),
+        ("replaced", &[], &["--replace=replaced"], false),
+    ] {
+        let folder = pin_root(&cluster, place, pin_flags);
+        add(board, &folder, add_flags);
+        if is_shared {
+            assert!(mark(board, &folder.root).is_null(), "{place}");
+            becomes(true, || stranger.gets(&folder.file));
+            continue;
+        }
+        assert_withheld(board, &stranger, &folder.file, place);
+        // The mark lasts, like any other.
+        board.does(&["mkdir", &format!("{place}-again")]);
+        add(board, &folder, &["--into", &format!("{place}-again")]);
+        assert_eq!(mark(board, &folder.root), "false", "{place}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_public_mark_of_a_root_does_not_publish_a_common_folder() {
+    let (cluster, stranger) = public_board("--marked");
+    let folder = pin_root(&cluster, "common", &["--public"]);
+    add(&cluster.peers[0], &folder, &[]);
+    assert_withheld(&cluster.peers[0], &stranger, &folder.file, "an upload");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_shares_what_comes_back_whole_and_common() {
+    let (first, _) = public_board("--marked");
+    let board = &first.peers[0];
+    let places = ["common", "removed", "private", "part"];
+    for place in places {
+        let folder = pin_root(&first, place, &[]);
+        board.does(&["pin", "rm", &folder.root]);
+        add(board, &folder, if place == "private" { &["--into", "ann"] } else { &[] });
+    }
+    let backup = first.local("backup", &[]);
+    board.runs(&format!("rm removed; backup --content {backup}"));
+
+    let (second, stranger) = public_board("--all");
+    let board = &second.peers[0];
+    let folders = places.map(|place| pin_root(&second, place, &[]));
+    board.runs(&format!("restore --only part/f1 {backup}"));
+    assert_withheld(board, &stranger, &folders[3].file, "a part");
+    board.does(&["restore", &backup]);
+    becomes(true, || stranger.gets(&folders[0].file));
+    for (folder, place) in folders.iter().zip(places).skip(1).take(2) {
+        assert_withheld(board, &stranger, &folder.file, place);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_does_not_go_on_sharing_what_was_common() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    let hidings = [
+        "rm TOP",
+        "rm TOP/f0",
+        "mv TOP/f0 ann; rm ann/f0",
+        "mv TOP ann; rm ann/TOP",
+        "ipfs pin update; rm TOP",
+    ];
+    for (number, hiding) in hidings.into_iter().enumerate() {
+        let top = format!("case{number}");
+        let folder = pin_root(&cluster, &top, &[]);
+        add(board, &folder, &[]);
+        becomes(true, || stranger.gets(&folder.file));
+        let script = hiding.strip_prefix("ipfs pin update; ").inspect(|_| {
+            let call = format!("/api/v0/pin/update?arg={}&arg={}", folder.root, cid_of(1));
+            assert_eq!(send(board.proxy(), "POST", &call, &[], None).expect("an answer").status, 200);
+        });
+        board.runs(&script.unwrap_or(hiding).replace("TOP", &top));
+        assert_withheld(board, &stranger, &folder.file, hiding);
+        let rounds = board.rounds("tree-update");
+        board.does(&["removed", "--empty"]);
+        becomes(true, || board.rounds("tree-update") > rounds);
+        assert_withheld(board, &stranger, &folder.file, &format!("{hiding}, for good"));
+    }
+}
