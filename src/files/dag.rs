@@ -101,8 +101,9 @@ impl Files {
 
     fn build<'a>(&'a self, node: &'a Node, sink: &'a mut LocalSink) -> BoxFuture<'a, Result<ImportedDag>> {
         Box::pin(async move {
-            if let Some(dag) = stored_dag(node) {
-                return Ok(dag);
+            match stored_dag(node) {
+                Some(dag) if !self.is_half_restored(node).await? => return Ok(dag),
+                _ => {}
             }
             let mut entries = DirectoryBuilder::default();
             let mut nodes = self.list(node);

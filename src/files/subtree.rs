@@ -13,8 +13,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::spill::{FingerprintSet, Sorter};
 use pinfold_base::types::RenamedPath;
 use pinfold_state::tree::{
-    deleted_files, Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors,
-    RestoreLookup as _, StoredCid, STAGED,
+    Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, STAGED,
 };
 
 /// Large subtrees take turns, one log entry each. Many at once would delay every other write beyond its time
@@ -75,12 +74,12 @@ pub(super) fn own_copies(entry: &Entry) -> Option<ReplicationFactors> {
 impl Files {
     /// Copies a subtree, with the id `top` for its root and new ids below it.
     pub(super) async fn outline_of(&self, node: &Node, top: EntryId, deep: bool) -> Result<Subtree> {
-        let copy = |entry: &Entry| {
+        let copy = |entry: &Entry, is_half_restored: bool| {
             let id = new_id()?;
             let copies = own_copies(entry);
             let terms = EntryTerms::default();
             let (content, keeper) =
-                if self.may_lack_files(entry)? { (None, None) } else { (entry.content, entry.keeper) };
+                if is_half_restored { (None, None) } else { (entry.content, entry.keeper) };
             Ok::<_, Error>(Entry {
                 id,
                 line: id,
@@ -94,8 +93,9 @@ impl Files {
                 ..entry.clone()
             })
         };
+        let own = Box::new(copy(node, deep && self.is_half_restored(node).await?)?);
         let mut subtree =
-            Subtree { top: Box::new(Entry { id: top, line: top, ..copy(node)? }), ..Subtree::default() };
+            Subtree { top: Box::new(Entry { id: top, line: top, ..*own }), ..Subtree::default() };
         if node.is_folder() && !deep {
             (subtree.top.content, subtree.top.keeper) = (None, None);
         } else if node.is_folder() {
@@ -104,7 +104,7 @@ impl Files {
             let mut above = vec![(node.id, top)];
             let mut below = self.walk(node);
             while let Some((_, node)) = below.try_next().await? {
-                let entry = copy(&node)?;
+                let entry = copy(&node, self.is_half_restored(&node).await?)?;
                 while above.pop_if(|(id, _)| *id != node.folder).is_some() {}
                 let &(_, folder) =
                     above.last().ok_or_else(|| Error::internal("an entry came without its folder"))?;
@@ -113,12 +113,6 @@ impl Files {
             }
         }
         Ok(subtree)
-    }
-
-    /// Whether a restore has given this folder its CID, but perhaps not all of its files.
-    fn may_lack_files(&self, entry: &Entry) -> Result<bool> {
-        let Some(StoredCid(pin)) = entry.keeper.filter(|_| entry.is_folder()) else { return Ok(false) };
-        Ok(self.tree.restore_claim(&pin)?.is_some() || deleted_files::are_missing(&self.tree, &pin)?)
     }
 
     /// Builds a subtree in [`STAGED`]. The last operations stay in the batch.

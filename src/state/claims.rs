@@ -231,9 +231,10 @@ impl Claims {
         self.shares.requests.take_if(|_| self.record.requests.is_empty());
         self.record.only_requested = self.shares.pin.is_none();
         // A replacement turns the plain pin into a request, which would share all of the content.
-        if let Some(requests) =
-            self.shares.requests.as_mut().filter(|_| self.is_deepened && self.record.only_requested)
-        {
+        let is_replaced = self.is_deepened
+            && self.record.only_requested
+            && self.record.requests.iter().any(PinRequest::is_replaced);
+        if let Some(requests) = self.shares.requests.as_mut().filter(|_| is_replaced) {
             requests.public.get_or_insert(false);
         }
         if self.shares.files.is_none() {

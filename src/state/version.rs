@@ -125,7 +125,8 @@ pub const HIDDEN_GARBAGE: u16 = 28;
 pub const SPLIT_MARKS: u16 = 29;
 
 /// From this version on, a direct pin that common files make recursive [shares nothing by itself](super::tree::direct_pins),
-/// and a folder of a discarded restore does not count as whole.
+/// a folder that may be half restored does not count as whole, and a pin that is being split records that it holds
+/// private or removed files.
 pub const DEEPENED_PINS: u16 = 30;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they

@@ -241,7 +241,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.mirrors("GET", call).await;
         POST "/deltas" Guest Pinfold Holders "For whoever may read an offered folder: takes its `name` and `receipts`, and returns a CAR archive of what those sites lack.",
             |api, call| api.delta(call).await;
-        GET "/kubo" Owner Pinfold Holders "For `pinfold pin import --from-kubo`: the boards' free space, whether the cluster shares everything, and whether peers have pinned in the Kubo whose id is `source`.",
+        GET "/kubo" Owner Pinfold Holders "For `pinfold pin import --from-kubo`: the boards' free space, whether the cluster shares everything, the Kubos that peers have used, and whether this board has a record of the one whose id is `source`.",
             |api, call| answer(&api.cluster.backups().import_conditions(&call.principal, call.query.get("source")).await?);
         POST "/kubo/pins" Owner Pinfold Holders "For that command: what keeps each of up to 512 CIDs, and whether a store other than that Kubo has it.",
             |api, call| api.survey_kubo_pins(call).await;

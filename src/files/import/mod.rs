@@ -6,6 +6,7 @@
 //! | `sharing` | folders that were shared after the backup |
 //! | `claims` | the pins that keep restored entries |
 //! | `unfinished` | the restore's own claims, until the entries are back |
+//! | `half_restored` | folders whose entries have not all come back |
 //! | `adoption` | a Kubo's files, which come without records |
 //! | `forecast` | the quotas in a preview |
 //! | `settings` | applying saved settings to existing entries |
@@ -18,6 +19,7 @@
 mod adoption;
 mod claims;
 mod forecast;
+mod half_restored;
 mod matching;
 mod queue;
 mod report;

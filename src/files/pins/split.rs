@@ -52,7 +52,11 @@ impl Files {
     pub(crate) async fn prune(&self, pin: &Pin, review: &[u8]) -> Result<bool> {
         let cid = pin.cid;
         let needed = self.needed(cid).await?;
-        let blocks = match unixfs::prune(&*self.blocks()?, cid, needed).await {
+        let pruned = async {
+            self.drop_outdated_cids(cid).await?;
+            unixfs::prune(&*self.blocks()?, cid, needed).await
+        };
+        let blocks = match pruned.await {
             Ok(PrunedFolder::Part(blocks)) if self.service.local.has_claims() => blocks,
             Ok(PrunedFolder::Part(_)) => return self.begin_split(&cid).await.map(|()| true),
             // No file is left whose copies could be verified.

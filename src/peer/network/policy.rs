@@ -102,7 +102,7 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         is_used_whole || is_used && !has_removed && !deleted_files::are_in(tree, &pin.cid)?
     };
     // A folder that is being restored has its CID before it is known which of its files come back.
-    Ok(is_shared && tree.restore_claim(&pin.cid)?.is_none() && !deleted_files::are_missing(tree, &pin.cid)?)
+    Ok(is_shared && !deleted_files::may_be_missing(tree, &pin.cid)?)
 }
 
 /// A link that has ended with its user is discarded only later, and a restore can bring one back without its token.

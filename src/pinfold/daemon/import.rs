@@ -239,6 +239,22 @@ mod tests {
     use pinfold_config::init::{init, InitOptions};
 
     #[test]
+    fn a_pin_that_is_repeated_for_the_tree_counts_once() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let folder = PeerFolder::new(dir.path().join("peer"));
+        init(
+            &folder,
+            &InitOptions { embedded: true, loopback: true, ..InitOptions::default() },
+            &Env::empty(),
+        )
+        .expect("init");
+        let list = r#"{"cid":"QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o","tree":[]}"#.repeat(3);
+        let outcome =
+            state_import(&folder, &mut list.as_bytes(), &ImportOverrides::default(), &mut |_| Ok(false));
+        assert_eq!(outcome.map(|outcome| (outcome.pins, outcome.report.pins)), Ok((1, 1)));
+    }
+
+    #[test]
     fn holders_in_the_configured_peerstore_are_known() {
         let dir = tempfile::tempdir().expect("temp dir");
         let folder = PeerFolder::new(dir.path().join("peer"));

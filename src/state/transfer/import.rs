@@ -7,7 +7,7 @@
 //! its [`ImportReport`].
 
 use super::leaks::LeakDetector;
-use crate::tree::transfer::records_in;
+use crate::tree::transfer::{is_only_linked, pin_in, records_in};
 use crate::Pin;
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -97,6 +97,7 @@ pub fn import<R: Read>(reader: R, options: ImportOptions) -> PinImport<R> {
         ended: false,
         options,
         number: 0,
+        tree_carrier: Vec::new(),
         done: false,
         report: ImportReport::default(),
         tree: None,
@@ -115,6 +116,8 @@ pub struct PinImport<R: Read> {
     ended: bool,
     options: ImportOptions,
     number: u64,
+    /// The pin of the last line with a part of the tree, as it was written.
+    tree_carrier: Vec<u8>,
     done: bool,
     report: ImportReport,
     /// If set, receives the records of the file tree, one per line.
@@ -223,7 +226,10 @@ impl<R: Read> PinImport<R> {
                             .write_all(&pinfold_base::types::json::to_vec(&record)?)
                             .context("keeping the file tree in a temporary file")?;
                     }
-                    if crate::tree::transfer::is_only_linked(&bytes) {
+                    let own = pin_in(&bytes);
+                    let is_repeated = own.len() < bytes.len()
+                        && std::mem::replace(&mut self.tree_carrier, own.to_vec()) == own;
+                    if is_repeated || is_only_linked(&bytes) {
                         return Ok(None);
                     }
                 }

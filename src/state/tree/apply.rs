@@ -102,6 +102,7 @@ impl<'d> TreeEditor<'d> {
             Op::DeletedFiles(keeper) => {
                 if !self.txn.naming(&keeper.0, None, 1)?.is_empty() {
                     self.dirty_pins.insert(keeper.0, true);
+                    super::deleted_files::note_missing(self.txn, &keeper.0)?;
                 }
                 Ok(())
             }

@@ -186,7 +186,7 @@ pub enum Op {
         pin: StoredCid,
         review: Vec<u8>,
     },
-    /// Notes that the pins of this keeper may hold deleted files. Needs [`version::RESTORED_DELETIONS`].
+    /// Notes that the pins of this keeper may hold deleted files, or some that were not restored. Needs [`version::RESTORED_DELETIONS`].
     DeletedFiles(StoredCid),
     /// What arrives in this line later in the command replaces private content. Needs
     /// [`version::ENDING_LINKS`].

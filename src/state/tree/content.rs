@@ -194,12 +194,15 @@ impl TreeEditor<'_> {
             if path.node.is_folder() {
                 self.demote(&mut path)?;
             }
+            let is_shown = path.area() == ROOT && is_common(path.access());
             let old = path.node;
             let Some(keeper) = old.keeper else { continue };
             if self.txn.bundle(&keeper.0)?.pin.0 != *cid {
                 continue;
             }
-            self.dirty_pins.entry(keeper.0).or_default();
+            // A large folder takes several commands. Meanwhile its pin has this file, but no entry that would hide it.
+            let hides_file = !is_shown && !old.is_folder() && self.txn.speaks(version::DEEPENED_PINS)?;
+            *self.dirty_pins.entry(keeper.0).or_default() |= hides_file;
             let is_top = path.above.last().is_none_or(|folder| folder.keeper != old.keeper);
             if self.has_claims && is_top && old.is_folder() {
                 self.txn.put(Table::Meta, rows::split_folder(old.id), Some(keeper.0.to_bytes()))?;

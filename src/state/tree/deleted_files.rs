@@ -3,7 +3,7 @@
 //! Those files have no entry that would say who may read them. So a board that shares everything withholds
 //! such a pin until it has been pruned, or the leader has found that all its files are still needed.
 
-use super::{rows, Lookup};
+use super::{rows, Lookup, RestoreLookup as _};
 use crate::transaction::Transaction;
 use crate::version;
 use cid::Cid;
@@ -19,8 +19,17 @@ pub fn are_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
     Ok(state.row(&key(pin))?.is_some())
 }
 
-/// Whether a restore has left files out, so that even a folder with the pin's CID may lack some.
-pub fn are_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+/// The same, or a restore keeps the pin, whose files may not all come back.
+pub fn may_be_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(are_in(state, pin)? || state.restore_claim(pin)?.is_some())
+}
+
+/// Whether even a folder with its original CID may lack files of the pin, since a restore or an import has made it.
+pub fn may_be_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(is_noted_as_missing(state, pin)? || state.restore_claim(pin)?.is_some())
+}
+
+fn is_noted_as_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
     Ok(state.row(&key(pin))?.is_some_and(|row| row == MISSING))
 }
 
@@ -33,16 +42,16 @@ pub(super) fn note(txn: &mut Transaction, keeper: &Cid) -> Result<()> {
         return Ok(());
     }
     for pin in txn.bundle(keeper)?.pins() {
-        if !are_missing(txn, &pin)? {
+        if !is_noted_as_missing(txn, &pin)? {
             txn.replace(key(&pin), Some(Vec::new()))?;
         }
     }
     Ok(())
 }
 
-pub(super) fn note_missing(txn: &mut Transaction, pin: &Cid) -> Result<()> {
+pub(super) fn note_missing(txn: &mut Transaction, keeper: &Cid) -> Result<()> {
     if txn.speaks(version::DEEPENED_PINS)? {
-        txn.replace(key(pin), Some(MISSING.to_vec()))?;
+        txn.bundle(keeper)?.pins().try_for_each(|pin| txn.replace(key(&pin), Some(MISSING.to_vec())))?;
     }
     Ok(())
 }

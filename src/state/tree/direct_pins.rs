@@ -6,7 +6,9 @@
 
 use super::apply::TreeEditor;
 use super::content::has_common_user;
-use super::{is_common, rows, EntryKind, Lookup, NodePath, RestoreLookup as _, Tree, ROOT, STAGED};
+use super::{
+    deleted_files, is_common, rows, EntryKind, Lookup, NodePath, RestoreLookup as _, Tree, ROOT, STAGED,
+};
 use crate::claims::Claims;
 use crate::transaction::Transaction;
 use crate::{version, Pin};
@@ -36,7 +38,7 @@ pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
     if pin.mark().is_none()
         && !pin.only_requested
         && is_deepened(tree, &cid)?
-        && (tree.restore_claim(&cid)?.is_some() || !tree.any_user(&cid, is_whole)?)
+        && (deleted_files::may_be_missing(tree, &cid)? || !tree.any_user(&cid, is_whole)?)
     {
         pin.set_mark(Some(false));
     }

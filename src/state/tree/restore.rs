@@ -35,7 +35,7 @@ pub enum RestoreStep {
     Renew(RestoreId),
     /// Keeps the pin of this record, in place of any other restore.
     Claim { claim: RestoreClaim, record: Vec<u8> },
-    /// Ends a claim, if it is still this restore's. After [`Op::DeletedFiles`], files may not have come back.
+    /// Ends a claim, if it is still this restore's.
     Release(RestoreId, StoredCid),
     /// Forgets a restore that has no claims left.
     End(RestoreId),
@@ -185,9 +185,6 @@ impl TreeEditor<'_> {
             RestoreStep::Claim { claim, record } => self.claim_for_restore(claim, Pin::decode(&record)?),
             RestoreStep::Release(id, StoredCid(cid)) => match self.txn.restore_claim(&cid)? {
                 Some(claim) if claim.restore == id => {
-                    if self.dirty_pins.get(&cid) == Some(&true) {
-                        super::deleted_files::note_missing(self.txn, &cid)?;
-                    }
                     self.recheck_direct_pin(cid)?;
                     self.relabelled.extend(claim.needs_label.then_some(cid));
                     if claim.needs_label || !self.txn.needs(&cid)? {

@@ -225,7 +225,8 @@ impl Tree {
             })
         });
         let tree = self.clone();
-        let has_deleted_files = deleted_files::are_in_any_pin(self) != Ok(false);
+        let has_deleted_files = deleted_files::are_in_any_pin(self) != Ok(false)
+            || !self.restores().is_ok_and(|all| all.is_empty());
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
@@ -279,8 +280,8 @@ impl Tree {
             Ok(EntryRecord {
                 beside_deleted: entry
                     .keeper
-                    .filter(|_| has_deleted_files)
-                    .map_or(Ok(false), |pin| deleted_files::are_in(&tree, &pin.0))?,
+                    .filter(|_| has_deleted_files && (entry.is_folder() || entry.is_bundled()))
+                    .map_or(Ok(false), |pin| deleted_files::may_be_in(&tree, &pin.0))?,
                 preview_bytes: entry
                     .preview
                     .filter(|_| !is_removed)

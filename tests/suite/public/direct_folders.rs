@@ -123,3 +123,14 @@ fn a_direct_pin_does_not_go_on_sharing_what_was_common() {
         assert_withheld(board, &stranger, &folder.file, &format!("{hiding}, for good"));
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_successor_of_a_direct_pin_shares_no_more_than_it_did() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    let [first, second] = ["first", "second"].map(|place| pin_root(&cluster, place, &[]));
+    add(board, &first, &[]);
+    board.runs(&format!("pin rm {1}; pin update {0} {1}", first.root, second.root));
+    assert_withheld(board, &stranger, &second.file, "an update");
+}

@@ -164,7 +164,13 @@ fn nothing_returns_from_removed_to_a_shared_folder_unannounced() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
-    for ending in ["restore --discard", "restore BACKUP", "cp trip copy; restore BACKUP"] {
+    for ending in [
+        "restore --discard",
+        "restore BACKUP",
+        "cp trip copy; restore BACKUP",
+        "public trip; restore --discard",
+        "backup --content MEANWHILE; restore --discard; rm trip; removed --empty; restore MEANWHILE",
+    ] {
         let mut home = home(&json!({}));
         home.peers[0].split_batches();
         let board = &home.peers[0];
@@ -179,10 +185,14 @@ fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
             board.stopping_after(commits, || board.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
         }
         assert!(!board.ctl(&["ls", "trip/c"]).status.success());
-        board.runs(&ending.replace("BACKUP", &backup));
+        assert_ne!(board.does(&["ls", "--cid", "trip"]), folder);
+        board.runs(&ending.replace("BACKUP", &backup).replace("MEANWHILE", &home.local("meanwhile", &[])));
         becomes(false, || {
             assert_eq!(status(board, &moved), 404, "{ending}");
             is_pinned()
         });
+        assert_ne!(board.does(&["ls", "--cid", "trip"]), folder, "{ending}");
+        catch_up(board, "later");
+        assert_eq!(status(board, &moved), 404, "{ending}");
     }
 }

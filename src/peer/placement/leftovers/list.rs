@@ -9,7 +9,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::types::json;
 use pinfold_base::{durable, lookup};
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::tree::{Lookup as _, RestoreLookup as _, Tree, Viewer, ROOT};
+use pinfold_state::tree::{deleted_files, Lookup as _, Tree, Viewer, ROOT};
 use pinfold_state::{recoveries, Applied, Pin, PinReader, RaftId, StateMachine};
 use pinfold_tracker::TableReader;
 use serde::{Deserialize, Serialize};
@@ -68,8 +68,8 @@ impl FormerPin {
     }
 
     fn described(pin: Pin, tree: &Tree) -> Result<Self> {
-        // What a restore keeps may be private although no entry says so yet.
-        let mut is_common = pin.mark() != Some(false) && tree.restore_claim(&pin.cid)?.is_none();
+        // No entry says who may read deleted files, or those that a restore has not brought back yet.
+        let mut is_common = pin.mark() != Some(false) && !deleted_files::may_be_in(tree, &pin.cid)?;
         let mut shortest = None::<String>;
         tree.any_user(&pin.cid, |entry| {
             is_common &= Viewer::Other.sees(tree.access(&entry)?.as_ref());

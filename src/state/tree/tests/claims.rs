@@ -342,3 +342,23 @@ fn no_command_about_pins_removes_or_weakens_an_ordinary_file() {
         }
     }
 }
+
+#[test]
+fn a_pin_that_is_half_split_records_that_it_holds_a_private_file() {
+    for (is_private, speaks, is_noted) in [
+        (true, version::DEEPENED_PINS, true),
+        (false, version::DEEPENED_PINS, false),
+        (true, version::SPLIT_MARKS, false),
+    ] {
+        let mut world = World::new();
+        world.command(Command::Version(RaiseVersion(speaks))).expect("accepted");
+        world.apply([keep("whole"), folder(20, ROOT), folder(21, ROOT), file(22, 20, "common", "whole")]);
+        world.apply(is_private.then(|| Op::Set(21, private())));
+        let last = 30 + Command::MAX_BATCH as u64;
+        world.apply((30..last).map(|id| file(id, 20, "common", "whole")));
+        world.apply([file(last, 21, "other", "whole")]);
+        world.apply([Op::Split(StoredCid(cid("whole")))]);
+        assert!(world.has("whole"));
+        assert_eq!(deleted_files::are_in(&world.tree, &cid("whole")), Ok(is_noted));
+    }
+}

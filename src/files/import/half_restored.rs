@@ -1,0 +1,68 @@
+//! A restore gives a folder its CID before its entries are back. If they never come, that CID would show files that the
+//! folder lacks, and that may be private by now.
+
+use crate::Files;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, boxed};
+use pinfold_ipfs::unixfs;
+use pinfold_state::tree::{deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, ROOT};
+use std::future::ready;
+
+impl Files {
+    /// Whether a folder has a CID that lists more than is in it, at any depth.
+    pub(crate) async fn is_half_restored(&self, folder: &Node) -> Result<bool> {
+        let Some(keeper) = folder.keeper.filter(|_| folder.is_folder() && folder.content.is_some()) else {
+            return Ok(false);
+        };
+        let pin = self.tree.bundle(&keeper.0)?.pin.0;
+        Ok(deleted_files::may_be_missing(&self.tree, &pin)? && self.lacks_any_entry(folder).await?)
+    }
+
+    /// Makes the half-restored folders of a pin count as changed. Call this before the pin forgets that it may have some.
+    #[boxed]
+    pub(crate) async fn drop_outdated_cids(&self, pin: Cid) -> Result<()> {
+        if !deleted_files::may_be_missing(&self.tree, &pin)? {
+            return Ok(());
+        }
+        let tree = self.tree.clone();
+        let folders = runtime::unblock(move || {
+            let mut ids = Vec::new();
+            tree.any_user(&pin, |path| {
+                ids.extend((path.area() == ROOT && path.node.is_folder()).then_some(path.node.id));
+                Ok(false)
+            })?;
+            Ok::<_, Error>(ids)
+        });
+        let mut batch = OpBatch::default();
+        for id in folders.await? {
+            let Some(node) = self.tree.node(id)? else { continue };
+            if self.lacks_entry(&node).await? {
+                let form = node.as_folder().map(|folder| folder.form).unwrap_or_default();
+                self.push(&mut batch, vec![Op::Set(id, EntrySetting::Form(form))]).await?;
+            }
+        }
+        self.commit(batch.take()).await
+    }
+
+    #[boxed]
+    async fn lacks_any_entry(&self, top: &Node) -> Result<bool> {
+        let mut is_lacking = self.lacks_entry(top).await?;
+        let mut below = runtime::unblocked(self.tree.walk(top.id));
+        while !is_lacking {
+            let Some((_, node)) = below.try_next().await? else { break };
+            is_lacking = self.lacks_entry(&node).await?;
+        }
+        Ok(is_lacking)
+    }
+
+    async fn lacks_entry(&self, folder: &Node) -> Result<bool> {
+        let Some(cid) = folder.cid().filter(|_| folder.is_folder()) else { return Ok(false) };
+        let blocks = self.blocks()?;
+        let links = unixfs::links(blocks.clone(), unixfs::Node::load(&*blocks, &cid).await?);
+        let listed = links.try_fold(0_usize, |count, _| ready(Ok(count + 1))).await?;
+        let entries = runtime::unblocked(self.tree.list(folder.id));
+        Ok(entries.try_fold(0_usize, |count, _| ready(Ok(count + 1))).await? < listed)
+    }
+}
