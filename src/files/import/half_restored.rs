@@ -7,7 +7,9 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs;
-use pinfold_state::tree::{deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, ROOT};
+use pinfold_state::tree::{
+    deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, RestoreLookup as _, REMOVED, ROOT,
+};
 use std::future::ready;
 
 impl Files {
@@ -20,6 +22,16 @@ impl Files {
         Ok(deleted_files::may_be_missing(&self.tree, &pin)? && self.lacks_any_entry(folder).await?)
     }
 
+    /// The operation for a folder that a restore does not continue, although an earlier run may have stopped in it.
+    pub(super) fn leaving_behind(&self, folder: &Node) -> Result<Option<Op>> {
+        match folder.keeper.filter(|_| folder.is_folder() && folder.content.is_some()) {
+            Some(keeper) if self.tree.restore_claim(&keeper.0)?.is_some() => {
+                deleted_files::noting_missing(&self.tree, keeper)
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Makes the half-restored folders of a pin count as changed. Call this before the pin forgets that it may have some.
     #[boxed]
     pub(crate) async fn drop_outdated_cids(&self, pin: Cid) -> Result<()> {
@@ -30,7 +42,9 @@ impl Files {
         let folders = runtime::unblock(move || {
             let mut ids = Vec::new();
             tree.any_user(&pin, |path| {
-                ids.extend((path.area() == ROOT && path.node.is_folder()).then_some(path.node.id));
+                ids.extend(
+                    ([ROOT, REMOVED].contains(&path.area()) && path.node.is_folder()).then_some(path.node.id),
+                );
                 Ok(false)
             })?;
             Ok::<_, Error>(ids)

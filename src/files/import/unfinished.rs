@@ -10,8 +10,8 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, Error, Result};
 use pinfold_state::roster::Token;
 use pinfold_state::tree::{
-    EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep,
-    StoredCid, Tree, Viewer, MAX_HIDDEN,
+    deleted_files, EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _,
+    RestoreStep, StoredCid, Tree, Viewer, MAX_HIDDEN,
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
@@ -155,7 +155,11 @@ impl Files {
                 }
                 has_released = true;
                 // What has not come back may be private by now, so the pin is not shared before its review.
-                let noting = is_partial.then_some(Op::DeletedFiles(StoredCid(cid)));
+                let noting = match (is_partial, is_complete) {
+                    (false, _) => None,
+                    (true, true) => Some(Op::DeletedFiles(StoredCid(cid))),
+                    (true, false) => deleted_files::noting_missing(&self.tree, StoredCid(cid))?,
+                };
                 let release = Op::Restore(RestoreStep::Release(id, StoredCid(cid)));
                 self.push(&mut batch, noting.into_iter().chain([release]).collect()).await?;
             }

@@ -99,10 +99,12 @@ impl<'d> TreeEditor<'d> {
         match op {
             Op::Mirror(step) => self.mirror(step),
             Op::UnmarkContent { cid, top } => self.unmark_content(&cid.0, top),
-            Op::DeletedFiles(keeper) => {
+            Op::DeletedFiles(keeper) | Op::MissingFiles(keeper) => {
                 if !self.txn.naming(&keeper.0, None, 1)?.is_empty() {
                     self.dirty_pins.insert(keeper.0, true);
-                    super::deleted_files::note_missing(self.txn, &keeper.0)?;
+                    if matches!(op, Op::MissingFiles(_)) {
+                        super::deleted_files::note_missing(self.txn, &keeper.0)?;
+                    }
                 }
                 Ok(())
             }
@@ -330,6 +332,7 @@ impl<'d> TreeEditor<'d> {
     }
 
     fn set(&mut self, id: EntryId, setting: EntrySetting) -> ApplyResult<()> {
+        let drops_removed_cids = self.txn.speaks(version::DEEPENED_PINS)?;
         let is_open = |path: &NodePath| match setting {
             // A restore also sets these on entries in Removed.
             EntrySetting::MinBoards(_) | EntrySetting::Keep(_) | EntrySetting::Dormant(_) => true,
@@ -341,6 +344,8 @@ impl<'d> TreeEditor<'d> {
                 path.node.folder == REMOVED && path.node.terms.retention.charge.is_none()
             }
             EntrySetting::Link(_) => path.node.folder == LINKED,
+            // A half-restored folder must not come back from Removed with its CID.
+            EntrySetting::Form(_) if drops_removed_cids && path.area() == REMOVED => true,
             _ => path.area() == ROOT,
         };
         let Some(mut path) = self.txn.path_to(id)?.filter(is_open) else {

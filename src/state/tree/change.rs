@@ -186,7 +186,7 @@ pub enum Op {
         pin: StoredCid,
         review: Vec<u8>,
     },
-    /// Notes that the pins of this keeper may hold deleted files, or some that were not restored. Needs [`version::RESTORED_DELETIONS`].
+    /// Notes that the pins of this keeper may hold deleted files. Needs [`version::RESTORED_DELETIONS`].
     DeletedFiles(StoredCid),
     /// What arrives in this line later in the command replaces private content. Needs
     /// [`version::ENDING_LINKS`].
@@ -195,6 +195,9 @@ pub enum Op {
     /// [`version::HIDDEN_GARBAGE`].
     HideGarbage(StoredCid),
     ForgetGarbage(StoredCid),
+    /// Like [`Op::DeletedFiles`], and a restore may have left folders of this keeper incomplete. Needs
+    /// [`version::DEEPENED_PINS`].
+    MissingFiles(StoredCid),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -279,7 +282,7 @@ impl Op {
             Op::UnmarkContent { cid, .. } | Op::NoDeletedFiles { pin: cid, .. } | Op::DeletedFiles(cid) => {
                 check_cid(&cid.0)
             }
-            Op::HideGarbage(cid) | Op::ForgetGarbage(cid) => check_cid(&cid.0),
+            Op::HideGarbage(cid) | Op::ForgetGarbage(cid) | Op::MissingFiles(cid) => check_cid(&cid.0),
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
             Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
@@ -342,6 +345,7 @@ impl Op {
             Op::DeletedFiles(_) => version::RESTORED_DELETIONS,
             Op::ReplacesPrivate(_) => version::ENDING_LINKS,
             Op::HideGarbage(_) | Op::ForgetGarbage(_) => version::HIDDEN_GARBAGE,
+            Op::MissingFiles(_) => version::DEEPENED_PINS,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::Set(_, EntrySetting::KeptAtLeast(_)) => version::SOURCE_IDENTITIES,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {

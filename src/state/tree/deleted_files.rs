@@ -3,7 +3,7 @@
 //! Those files have no entry that would say who may read them. So a board that shares everything withholds
 //! such a pin until it has been pruned, or the leader has found that all its files are still needed.
 
-use super::{rows, Lookup, RestoreLookup as _};
+use super::{rows, Lookup, Op, RestoreLookup as _, StoredCid};
 use crate::transaction::Transaction;
 use crate::version;
 use cid::Cid;
@@ -24,7 +24,7 @@ pub fn may_be_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
     Ok(are_in(state, pin)? || state.restore_claim(pin)?.is_some())
 }
 
-/// Whether even a folder with its original CID may lack files of the pin, since a restore or an import has made it.
+/// Whether even a folder with its original CID may lack files of the pin, because a restore has not finished there.
 pub fn may_be_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
     Ok(is_noted_as_missing(state, pin)? || state.restore_claim(pin)?.is_some())
 }
@@ -50,10 +50,15 @@ pub(super) fn note(txn: &mut Transaction, keeper: &Cid) -> Result<()> {
 }
 
 pub(super) fn note_missing(txn: &mut Transaction, keeper: &Cid) -> Result<()> {
-    if txn.speaks(version::DEEPENED_PINS)? {
-        txn.bundle(keeper)?.pins().try_for_each(|pin| txn.replace(key(&pin), Some(MISSING.to_vec())))?;
+    txn.bundle(keeper)?.pins().try_for_each(|pin| txn.replace(key(&pin), Some(MISSING.to_vec())))
+}
+
+/// The operation that notes deleted files, and missing ones too if the cluster version has that.
+pub fn noting_missing(state: &impl Lookup, keeper: StoredCid) -> Result<Option<Op>> {
+    if state.speaks(version::DEEPENED_PINS)? {
+        return Ok(Some(Op::MissingFiles(keeper)));
     }
-    Ok(())
+    Ok(state.speaks(version::RESTORED_DELETIONS)?.then_some(Op::DeletedFiles(keeper)))
 }
 
 pub(crate) fn forget(txn: &mut Transaction, pin: &Cid) -> Result<()> {

@@ -9,7 +9,7 @@
 //! | `t/a`, CID, inverted id | the [`AddedRow`](super::AddedRow) of an added entry |
 //! | `t/b`, CID | the [`Bundle`](super::Bundle) of pins that keep the entries which name this CID |
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
-//! | `t/d`, CID | nothing, or 1 after a restore: this pin may hold [deleted files](super::deleted_files) |
+//! | `t/d`, CID | nothing, or 1 after a stopped restore: this pin may hold [deleted files](super::deleted_files) |
 //! | `t/g`, multihash | nothing: this is [hidden garbage](super::hidden_garbage) |
 //! | `t/h`, id | nothing: this discarded entry was restricted |
 //! | `t/u`, CID | nothing: this direct pin is [deepened](super::direct_pins) |

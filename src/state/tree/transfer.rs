@@ -4,7 +4,7 @@
 //! records travel in an extra field, `tree`, of the first lines, folders before their contents. If the pins
 //! run out first, the last one is repeated.
 
-use super::deleted_files;
+use super::{deleted_files, direct_pins};
 use super::{
     Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
     RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
@@ -49,6 +49,9 @@ pub struct EntryRecord {
     /// Its keeper may hold [deleted files](deleted_files).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     beside_deleted: bool,
+    /// It is a folder that [may lack files](deleted_files::may_be_missing).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    half_restored: bool,
     /// Where it was before it was moved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<FormerPlace>,
@@ -99,7 +102,9 @@ impl EntryRecord {
                     .then_some(Op::Set(id, EntrySetting::CountedPreview(Some(preview)))),
             );
         }
-        if self.beside_deleted && tree.speaks(crate::version::RESTORED_DELETIONS)? {
+        if let Some(keeper) = self.entry.keeper.filter(|_| self.half_restored) {
+            ops.extend(deleted_files::noting_missing(tree, keeper)?);
+        } else if self.beside_deleted && tree.speaks(crate::version::RESTORED_DELETIONS)? {
             ops.extend(self.entry.keeper.map(Op::DeletedFiles));
         }
         if tree.has_claims()? {
@@ -121,8 +126,11 @@ impl EntryRecord {
                     && pin.mode == PinMode::Recursive
                     && self.pinned.get(at).is_none_or(|then| *then == pin.timestamp.secs)
             };
-            // The import creates no plain pin for a CID that already has entries.
-            if pins.get(&cid.0)?.is_some_and(is_imported) && !tree.needs(&cid.0)? {
+            // The import creates no plain pin for a CID that already has entries, or a direct pin.
+            if pins.get(&cid.0)?.is_some_and(is_imported)
+                && !tree.needs(&cid.0)?
+                && !direct_pins::is_deepened(tree, &cid.0)?
+            {
                 ops.push(Op::TakeOver(*cid, 0));
             }
         }
@@ -282,6 +290,10 @@ impl Tree {
                     .keeper
                     .filter(|_| has_deleted_files && (entry.is_folder() || entry.is_bundled()))
                     .map_or(Ok(false), |pin| deleted_files::may_be_in(&tree, &pin.0))?,
+                half_restored: entry
+                    .keeper
+                    .filter(|_| has_deleted_files && entry.is_folder())
+                    .map_or(Ok(false), |pin| deleted_files::may_be_missing(&tree, &pin.0))?,
                 preview_bytes: entry
                     .preview
                     .filter(|_| !is_removed)
@@ -328,9 +340,7 @@ impl Tree {
         let shown = move |pin: Result<Pin>| {
             pin.and_then(|pin| {
                 let is_shown = tree.shows(&pin, &viewer)? && !tree.is_spare(&pin)?;
-                is_shown
-                    .then(|| super::direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?))
-                    .transpose()
+                is_shown.then(|| direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?)).transpose()
             })
             .transpose()
         };

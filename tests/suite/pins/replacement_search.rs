@@ -5,7 +5,7 @@
 //! `PINFOLD_SEQUENCES=N` tries N sequences.
 
 use super::dead_pins::{impatient, provide};
-use super::replacing::{arrive, request, survives_a_collection, update, wait_kept};
+use super::replacing::{arrive, kept, request, survives_a_collection, update, wait_kept};
 use crate::support::cluster::{cid_of, Peer};
 use crate::support::dice::Dice;
 
@@ -15,12 +15,12 @@ const STEPS: u64 = 25;
 /// Each repetition takes a pin that has ended during the last, so they are few.
 fn back_up(board: &Peer, folder: &str) {
     loop {
-        let before = board.pinned_cids();
+        let before = kept(board);
         let output = board.ctl(&["backup", "--content", folder]);
         if output.status.success() {
             return;
         }
-        let (said, after) = (String::from_utf8_lossy(&output.stderr), board.pinned_cids());
+        let (said, after) = (String::from_utf8_lossy(&output.stderr), kept(board));
         let lacking =
             said.lines().filter_map(|line| line.strip_prefix("not in the backup: ")?.split(' ').next());
         let lacking = Vec::from_iter(lacking.map(str::to_owned));

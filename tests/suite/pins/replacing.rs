@@ -31,16 +31,15 @@ pub(super) fn arrive(board: &Peer, n: u64) {
     board.does(&["recover", &cid_of(n)]);
 }
 
+/// All pins, including the replaced ones, which the ordinary list leaves out.
+pub(super) fn kept(board: &Peer) -> BTreeSet<String> {
+    let pins = board.lines("/allocations?tree=true&consistency=strong");
+    pins.iter().map(|pin| pin["cid"].as_str().expect("an answer").to_owned()).collect()
+}
+
 /// Waits until the cluster keeps exactly these versions.
 pub(super) fn wait_kept(board: &Peer, versions: &[u64]) {
-    let kept = || {
-        board
-            .lines("/allocations?tree=true&consistency=strong")
-            .iter()
-            .map(|pin| pin["cid"].as_str().expect("an answer").to_owned())
-            .collect::<BTreeSet<_>>()
-    };
-    becomes(BTreeSet::from_iter(versions.iter().copied().map(cid_of)), kept);
+    becomes(BTreeSet::from_iter(versions.iter().copied().map(cid_of)), || kept(board));
 }
 
 pub(super) fn survives_a_collection(board: &Peer, cid: &str) -> bool {

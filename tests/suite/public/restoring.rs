@@ -169,6 +169,9 @@ fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
         "restore BACKUP",
         "cp trip copy; restore BACKUP",
         "public trip; restore --discard",
+        "public trip; restore BACKUP",
+        "mv trip moved; restore BACKUP; rm trip; mv moved trip",
+        "rm trip; restore --discard",
         "backup --content MEANWHILE; restore --discard; rm trip; removed --empty; restore MEANWHILE",
     ] {
         let mut home = home(&json!({}));
@@ -191,8 +194,26 @@ fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
             assert_eq!(status(board, &moved), 404, "{ending}");
             is_pinned()
         });
+        if ending.starts_with("rm") {
+            board.runs("removed --restore trip");
+        }
         assert_ne!(board.does(&["ls", "--cid", "trip"]), folder, "{ending}");
         catch_up(board, "later");
         assert_eq!(status(board, &moved), 404, "{ending}");
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_is_shared_after_a_restore_although_its_copy_has_lost_a_file() {
+    let (first, second) = (home(&json!({})), home(&json!({})));
+    let board = &first.peers[0];
+    board.add_user("ann", &[]);
+    let folder = board.does(&["add", "-Q", "--no-pin", &first.local("trip", &[("a", "one"), ("b", "two")])]);
+    board.does(&["pin", "add", &folder]);
+    board.does(&["add", &first.local("trip", &[])]);
+    board.runs("cp trip copy; rm copy/a; removed --empty; cp trip ann");
+    let (backup, board) = (back_up(&first), &second.peers[0]);
+    board.runs(&format!("public --all; restore {backup}"));
+    becomes(200, || status(board, &folder));
 }

@@ -153,6 +153,7 @@ fn an_imported_file_does_not_take_over_a_direct_pin() {
     let saved = serde_json::json!({ "folder": ROOT, "entry": entry, "owns": [StoredCid(root())] });
     let saved: EntryRecord = serde_json::from_value(saved).expect("a record");
     assert_eq!(saved.handovers(&world.tree), Ok(Vec::new()));
+    assert_eq!(saved.handovers(&after(version::DEEPENED_PINS, "restore").tree), Ok(Vec::new()));
     world.pin(PinChange::Claim(vec![Pin { mode: PinMode::Recursive, ..direct(None) }]));
     assert_eq!(saved.handovers(&world.tree), Ok(vec![Op::TakeOver(StoredCid(root()), 0)]));
 }
