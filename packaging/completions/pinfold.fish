@@ -308,7 +308,7 @@ complete -c pinfold -n "__pinfold_at ''" -a change-secret -d 'Changes the cluste
 complete -c pinfold -n "__pinfold_at ''" -a drain -d 'Moves all pins off a peer and gives it no new ones until --undo'
 complete -c pinfold -n "__pinfold_at ''" -a rebalance -d 'Balances copies between the peers, for example after adding one'
 complete -c pinfold -n "__pinfold_at ''" -a scrub -d 'Verifies all stored blocks now, and repairs damaged ones'
-complete -c pinfold -n "__pinfold_at ''" -a leftovers -d 'Lists or deletes content that only a rejoined board knew'
+complete -c pinfold -n "__pinfold_at ''" -a leftovers -d 'Lists or deletes content that a board has from a former cluster'
 complete -c pinfold -n "__pinfold_at ''" -a add -d 'Adds files or folders, copies them to the peers and pins them'
 complete -c pinfold -n "__pinfold_at ''" -a get -d 'Downloads a file or folder'
 complete -c pinfold -n "__pinfold_at ''" -a cat -d 'Writes the content of files to standard output'

@@ -90,7 +90,7 @@ pub use peer_view::PeerView;
 pub use pinfold_peer::network::{PublicNetwork, ResolvedPath};
 pub use pinfold_peer::placement::copies::MemberStore;
 pub use pinfold_peer::placement::leftovers::{
-    record_inherited_pins, BoardLeftovers, FormerCluster, Leftover, LeftoverList,
+    record_inherited_pins, BoardLeftovers, FormerCluster, Leftover, LeftoverList, PrivateContentList,
 };
 pub use pinfold_peer::placement::repin::{MoveProgress, PeerShare};
 pub use pinfold_peer::placement::scrub::{BoardScrub, ScrubStatus};

@@ -64,7 +64,7 @@ pub use uploads::add::DagGap;
 pub use uploads::manifest::{ManifestEntry, ManifestHead};
 pub use uploads::write::Checksums;
 
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -246,6 +246,10 @@ impl Files {
     /// A folder's descendants, with their relative paths.
     pub fn walk(&self, folder: &Node) -> BoxStream<'static, Result<(String, Node)>> {
         self.visible(self.tree.walk(folder.id))
+    }
+
+    fn with_descendants(&self, top: &Node) -> BoxStream<'static, Result<Node>> {
+        stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node)).boxed()
     }
 
     fn visible(&self, walk: TreeWalk) -> BoxStream<'static, Result<(String, Node)>> {

@@ -3,6 +3,7 @@
 //! A folder may need many log entries. It is built in [`STAGED`], where nobody sees it, and then moved into
 //! place atomically.
 
+use super::import::half_restored::dropping_cid;
 use super::place::IncomingEntry;
 use super::{new_id, now, Files, PlacedEntry, WriteTarget};
 use crate::uploads::add::MAX_ENTRIES;
@@ -100,15 +101,15 @@ impl Files {
             (subtree.top.content, subtree.top.keeper) = (None, None);
         } else if node.is_folder() {
             // The walk is depth first, so only the current ancestors need a mapping from original id to copy
-            // id.
-            let mut above = vec![(node.id, top)];
+            // id. Below a folder that has kept its CID, nothing is missing.
+            let mut above = vec![(node.id, top, subtree.top.content.is_some())];
             let mut below = self.walk(node);
             while let Some((_, node)) = below.try_next().await? {
-                let entry = copy(&node, self.is_half_restored(&node).await?)?;
-                while above.pop_if(|(id, _)| *id != node.folder).is_some() {}
-                let &(_, folder) =
+                while above.pop_if(|(id, ..)| *id != node.folder).is_some() {}
+                let &(_, folder, is_in_whole) =
                     above.last().ok_or_else(|| Error::internal("an entry came without its folder"))?;
-                above.extend(node.is_folder().then_some((node.id, entry.id)));
+                let entry = copy(&node, !is_in_whole && self.is_half_restored(&node).await?)?;
+                above.extend(node.is_folder().then_some((node.id, entry.id, entry.content.is_some())));
                 subtree.add(folder, entry).await?;
             }
         }
@@ -140,6 +141,21 @@ impl Files {
         Ok(())
     }
 
+    /// Whether an upload repeats a folder at its target. A half-restored one only has the same CID, and loses that.
+    #[boxed]
+    async fn is_there_already(&self, incoming: &IncomingEntry, target: &WriteTarget) -> Result<bool> {
+        loop {
+            let id = self.plan(incoming, target, None)?.1.entry.id;
+            let Some(there) = self.tree.node(id)?.filter(|_| id != incoming.entry.id) else {
+                return Ok(false);
+            };
+            if !self.is_half_restored(&there).await? {
+                return Ok(true);
+            }
+            self.commit(vec![dropping_cid(&there)]).await?;
+        }
+    }
+
     /// Puts a subtree into the tree, after the operations in `first`.
     #[boxed]
     pub(crate) async fn insert_subtree(
@@ -160,9 +176,7 @@ impl Files {
         let merged = self.tree.child(target.folder, &name.key)?;
         let merged = merged.filter(|there| target.merge && there.is_folder() && subtree.top.is_folder());
         // Plan before staging, to fail early and to detect an identical existing folder.
-        if merged.is_none()
-            && (incoming.is_new || self.plan(&incoming, target, None)?.1.entry.id != subtree.top.id)
-        {
+        if merged.is_none() && (incoming.is_new || self.is_there_already(&incoming, target).await?) {
             return self.place(&first, &incoming, target).await;
         }
         let (last, first): (Vec<Op>, Vec<Op>) = first.into_iter().partition(|op| *op == Op::Review);

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 30;
+pub const SPOKEN: u16 = 31;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -129,9 +129,12 @@ pub const SPLIT_MARKS: u16 = 29;
 /// private or removed files.
 pub const DEEPENED_PINS: u16 = 30;
 
+/// From this version on, a deepened pin becomes an ordinary one when it is pinned recursively.
+pub const CONFIRMED_DEPTH: u16 = 31;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 30] = [
+const RELEASES: [((u64, u64), u16); 31] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -162,6 +165,7 @@ const RELEASES: [((u64, u64), u16); 30] = [
     ((0, 33), HIDDEN_GARBAGE),
     ((0, 34), SPLIT_MARKS),
     ((0, 35), DEEPENED_PINS),
+    ((0, 36), CONFIRMED_DEPTH),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -323,8 +327,9 @@ mod tests {
             ("0.33.0", 28),
             ("0.34.0", 29),
             ("0.35.0", 30),
-            ("0.99.0+git", 30),
-            ("7.0.0", 30),
+            ("0.36.0", 31),
+            ("0.99.0+git", 31),
+            ("7.0.0", 31),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -182,11 +182,13 @@ mod public {
     mod ended_marks;
     mod faults;
     mod gateway;
+    mod half_restored;
     mod internet;
     mod moving_in;
     mod names;
     mod privacy;
     mod providers;
+    mod restore_search;
     mod restoring;
 }
 

@@ -1,4 +1,4 @@
-// For admins: deciding about content that only a rejoined board knew.
+// For admins: deciding about content that a board has from a former cluster.
 
 import { ask, button, bytes, changed, items, make } from "./common.js";
 import { report, sentence, showForm } from "./controls.js";
@@ -30,7 +30,7 @@ export async function reviewLeftovers() {
       await ask("leftovers/delete", "POST", JSON.stringify(board.handles.filter((_, n) => !kept.has(board.pins[n].cid))));
     }
   };
-  showForm(["Left over from before a board joined"], "Delete the rest for good", [
+  showForm(["Left over from a former cluster"], "Delete the rest for good", [
     sentence("This content is not among your files, and may exist nowhere else."),
     make("ul", {}, ...pins.map((pin) => row(pin, kept))),
     ...(unlisted ? [sentence(`Not shown, and left for the next review: ${items(unlisted)}.`)] : []),

@@ -83,7 +83,7 @@ impl Rest {
         let (search_word, pins, is_free) = (word.clone(), self.pins(call)?, meant.is_empty());
         // A name that no entry has falls back to the added entry with this pin name.
         let fit = move |pin: &Pin| {
-            best_match(&search_word, pin, is_free && pin.name == search_word && pins.is_listed_entry(pin))
+            best_match(&search_word, pin, is_free && pin.name == search_word && pins.names_whole_entry(pin))
         };
         let fits = fit.clone();
         let mut pages = self.pins(call)?.pages(

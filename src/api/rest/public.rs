@@ -86,6 +86,10 @@ impl Rest {
     }
 
     pub(super) async fn mark_pin(&self, call: &RestCall, public: bool) -> Result<Response> {
-        self.editing(call).await?.mark_pin(decode_cid(call.word(1))?, public).await.map(|()| no_content())
+        self.editing(call)
+            .await?
+            .mark_requested_pin(decode_cid(call.word(1))?, public)
+            .await
+            .map(|()| no_content())
     }
 }

@@ -282,7 +282,7 @@ fn unfinished(restore: UnfinishedRestore) -> Problem {
 
 fn undecided(BoardLeftovers { peer, peername, count, .. }: BoardLeftovers) -> Problem {
     let what = format!(
-        "{peername} still has {} from before it joined, which this cluster does not list: keep what you need, and delete the rest",
+        "{peername} still has {} from before it joined or ran `state import`, which this cluster does not list: keep what you need, and delete the rest",
         counted(count, "pin")
     );
     Problem::new(ProblemKind::Leftovers, peer, what, own("leftovers"))

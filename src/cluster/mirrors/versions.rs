@@ -13,7 +13,9 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
+use pinfold_files::Files;
 use pinfold_ipfs::unixfs::BlockSink;
+use pinfold_peer::principal::Principal;
 use pinfold_public::ipns::IpnsRecord;
 use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::mirrors::{MirrorLookup as _, Source, SourceVersion};
@@ -139,6 +141,14 @@ impl MirrorService {
     }
 }
 
+/// The CID of a half-restored folder would offer files that the folder lacks.
+async fn without_outdated_cid(files: &Files, mut node: Node) -> Result<Node> {
+    if files.is_half_restored(&node).await? {
+        node.entry.content = None;
+    }
+    Ok(node)
+}
+
 #[boxed]
 async fn write_index(
     service: &MirrorService,
@@ -163,12 +173,16 @@ async fn write_index(
         let identity = (own as FileIdentity ^ at_source).max(1);
         IndexEntry::of(depth, *node.entry, has_identities.then_some(identity))
     };
-    writer.push(&described(0, path.node), sink).await?;
+    let files = &service.files.view(Principal::board());
+    writer.push(&described(0, without_outdated_cid(files, path.node).await?), sink).await?;
     let mut below = runtime::unblocked(snapshot.walk(folder));
     // The depth of a stale entry that was left out, whose contents must be left out too.
     let mut stale_depth = usize::MAX;
     loop {
-        let (next, node) = below.try_next().await?.unzip();
+        let (next, node) = match below.try_next().await? {
+            Some((path, node)) => (Some(path), Some(without_outdated_cid(files, node).await?)),
+            None => (None, None),
+        };
         let mut own = next.as_ref().zip(node).map(|(path, node)| described(path.split('/').count(), node));
         if own.as_ref().is_some_and(|own| own.depth > stale_depth) {
             continue;

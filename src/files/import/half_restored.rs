@@ -7,29 +7,22 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs;
-use pinfold_state::tree::{
-    deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, RestoreLookup as _, REMOVED, ROOT,
-};
+use pinfold_state::tree::{deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, REMOVED, ROOT};
 use std::future::ready;
+
+/// The operation that makes a folder count as changed.
+pub(crate) fn dropping_cid(folder: &Node) -> Op {
+    Op::Set(folder.id, EntrySetting::Form(folder.as_folder().map(|folder| folder.form).unwrap_or_default()))
+}
 
 impl Files {
     /// Whether a folder has a CID that lists more than is in it, at any depth.
-    pub(crate) async fn is_half_restored(&self, folder: &Node) -> Result<bool> {
+    pub async fn is_half_restored(&self, folder: &Node) -> Result<bool> {
         let Some(keeper) = folder.keeper.filter(|_| folder.is_folder() && folder.content.is_some()) else {
             return Ok(false);
         };
         let pin = self.tree.bundle(&keeper.0)?.pin.0;
         Ok(deleted_files::may_be_missing(&self.tree, &pin)? && self.lacks_any_entry(folder).await?)
-    }
-
-    /// The operation for a folder that a restore does not continue, although an earlier run may have stopped in it.
-    pub(super) fn leaving_behind(&self, folder: &Node) -> Result<Option<Op>> {
-        match folder.keeper.filter(|_| folder.is_folder() && folder.content.is_some()) {
-            Some(keeper) if self.tree.restore_claim(&keeper.0)?.is_some() => {
-                deleted_files::noting_missing(&self.tree, keeper)
-            }
-            _ => Ok(None),
-        }
     }
 
     /// Makes the half-restored folders of a pin count as changed. Call this before the pin forgets that it may have some.
@@ -53,8 +46,7 @@ impl Files {
         for id in folders.await? {
             let Some(node) = self.tree.node(id)? else { continue };
             if self.lacks_entry(&node).await? {
-                let form = node.as_folder().map(|folder| folder.form).unwrap_or_default();
-                self.push(&mut batch, vec![Op::Set(id, EntrySetting::Form(form))]).await?;
+                self.push(&mut batch, vec![dropping_cid(&node)]).await?;
             }
         }
         self.commit(batch.take()).await
@@ -62,6 +54,7 @@ impl Files {
 
     #[boxed]
     async fn lacks_any_entry(&self, top: &Node) -> Result<bool> {
+        // The CID covers the folders that the viewer cannot see, too.
         let mut is_lacking = self.lacks_entry(top).await?;
         let mut below = runtime::unblocked(self.tree.walk(top.id));
         while !is_lacking {

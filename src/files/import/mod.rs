@@ -19,7 +19,7 @@
 mod adoption;
 mod claims;
 mod forecast;
-mod half_restored;
+pub(crate) mod half_restored;
 mod matching;
 mod queue;
 mod report;
@@ -320,12 +320,6 @@ impl TreeMerge {
         let entry = &saved.record.entry;
         self.keep_private(entry, twin.as_ref().or(known.as_ref().map(|known| &known.node))).await?;
         let elsewhere = known.as_ref().filter(|known| known.area() == ROOT || level.is_removed);
-        if let Some(left) =
-            known.as_ref().filter(|known| twin.as_ref().is_none_or(|twin| twin.id != known.node.id))
-        {
-            let noting = self.files.leaving_behind(&left.node)?;
-            self.queue.push(Vec::from_iter(noting), None).await?;
-        }
         let has_moved = |known: &&NodePath| {
             let is_in_place =
                 known.node.folder == self.present_id(saved.record.folder) && known.node.name == entry.name;

@@ -51,9 +51,11 @@ impl Files {
     /// be read.
     pub(crate) async fn prune(&self, pin: &Pin, review: &[u8]) -> Result<bool> {
         let cid = pin.cid;
+        // This comes first, since a subfolder that has its CID is needed as a whole.
+        let dropped = self.drop_outdated_cids(cid).await;
         let needed = self.needed(cid).await?;
         let pruned = async {
-            self.drop_outdated_cids(cid).await?;
+            dropped?;
             unixfs::prune(&*self.blocks()?, cid, needed).await
         };
         let blocks = match pruned.await {

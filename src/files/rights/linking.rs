@@ -15,7 +15,7 @@ use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::{DataType, PbNode, UnixFs};
 use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
-use pinfold_state::tree::{Lookup as _, Viewer, LINKED, REMOVED, ROOT};
+use pinfold_state::tree::{deleted_files, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -190,7 +190,8 @@ impl Files {
                 && self.principal.sees(self.tree.access(&path)?.as_ref());
             Ok(true)
         })?;
-        Ok(sees_folder || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?)
+        let is_whole = sees_folder && !deleted_files::may_be_missing(&self.tree, root)?;
+        Ok(is_whole || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?)
     }
 
     /// Refuses to read what a path from `root` has led to, if that is private or, for an archive, contains something

@@ -14,7 +14,7 @@ use pinfold_peer::pins::health::PinHealth;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
 use pinfold_peer::pins::{PinService, UnfetchedRemoval};
-use pinfold_state::tree::{Lookup as _, RestoreLookup as _, ROOT};
+use pinfold_state::tree::{deleted_files, Lookup as _, RestoreLookup as _, ROOT};
 use pinfold_state::{Command, Member, Pin, PinMode, RequestId};
 use pinfold_tracker::StatusFilter;
 use smol::lock::RwLockReadGuardArc;
@@ -129,6 +129,11 @@ impl PinView {
     /// Whether the pinning service lists a pin because of an added entry.
     pub fn is_listed_entry(&self, pin: &Pin) -> bool {
         self.0.is_listed_entry(pin)
+    }
+
+    /// Whether the name of a pin stands for an added entry that has all of its content.
+    pub fn names_whole_entry(&self, pin: &Pin) -> bool {
+        self.is_listed_entry(pin) && deleted_files::may_be_missing(&self.0.tree, &pin.cid) == Ok(false)
     }
 
     /// The replaced pins that an unpin of `cid` takes along.

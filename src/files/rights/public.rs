@@ -11,7 +11,9 @@ use pinfold_base::types::{PublicScope, PUBLIC_KEY};
 use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
+use pinfold_state::tree::{
+    deleted_files, Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT,
+};
 use pinfold_state::{mark_in, version, ClaimShares};
 
 fn marking(what: &str, public: bool) -> String {
@@ -220,6 +222,16 @@ impl Files {
             return Ok(false);
         };
         Ok(ClaimShares::of(&self.tree, &pin)?.files.is_some_and(|files| files.public == Some(true)))
+    }
+
+    /// Marks a pin for a client. The CID of a half-restored folder can lead to files that are private by now.
+    #[boxed]
+    pub async fn mark_requested_pin(&self, cid: Cid, public: bool) -> Result<()> {
+        self.principal.check_admin("publish")?;
+        if public && deleted_files::may_be_missing(&self.tree, &cid)? {
+            self.check_linked(cid, true).await?;
+        }
+        self.mark_pin(cid, public).await
     }
 
     /// Making a pin private also unmarks the files and folders that it keeps.

@@ -156,7 +156,7 @@ impl Files {
                 return Ok(());
             }
         }
-        if self.is_hidden_garbage(cid)? {
+        if self.is_hidden_garbage(cid)? && self.bundled_with(cid)?.is_empty() {
             return Err(Error::forbidden(format!(
                 "{cid} belongs to a private folder that no longer has it: add the content again, or use a command on \
                  a board"

@@ -3,7 +3,7 @@
 use super::access::forms_of;
 use crate::Files;
 use cid::Cid;
-use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
@@ -27,7 +27,7 @@ impl Files {
         while let Some(node) = nodes.try_next().await? {
             let Some(cid) = node.cid() else { continue };
             // A mirrored file has no mark if the cluster was sharing its content when it came.
-            if let Some(pin) = self.shared_pin(cid, &mut judged).await? {
+            if let Some(pin) = self.shared_pin(cid, |_| true, &mut judged).await? {
                 return Ok(Some(here(format!(
                     "the content of {:?} is still shared outside the mirror: `pinfold private {}` ends that, and \
                      {NEXT_STEP}",
@@ -57,19 +57,13 @@ impl Files {
         Ok(None)
     }
 
-    pub(super) fn with_descendants(&self, top: &Node) -> impl Stream<Item = Result<Node>> + Unpin {
-        stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node))
-    }
-
     async fn remedy_if_shared(&self, file: &NodePath, judged: &mut FingerprintSet) -> Result<Option<String>> {
         if self.service.network.is_marked(file.node.id)? {
             return Ok(Some("end the public mark there".to_owned()));
         }
         let keeper = self.keeper_of(&file.node)?.map(|pin| pin.cid);
         for cid in Vec::from_iter(file.nodes().filter_map(|node| node.cid()).chain(keeper)) {
-            if let Some(pin) =
-                self.shared_pin(cid, judged).await?.filter(|pin| pin.mode == PinMode::Recursive)
-            {
+            if let Some(pin) = self.shared_pin(cid, |pin| pin.mode == PinMode::Recursive, judged).await? {
                 return Ok(Some(format!("`pinfold private {}` withholds all of that pin", pin.cid)));
             }
         }
@@ -78,9 +72,14 @@ impl Files {
 
     /// Answers only once for each CID. Judging an unmarked pin visits all of its entries, so identical files must not
     /// repeat it.
-    async fn shared_pin(&self, cid: Cid, judged: &mut FingerprintSet) -> Result<Option<Pin>> {
+    async fn shared_pin(
+        &self,
+        cid: Cid,
+        counts: fn(&Pin) -> bool,
+        judged: &mut FingerprintSet,
+    ) -> Result<Option<Pin>> {
         for form in Vec::from_iter(forms_of(&cid)) {
-            let pin = self.service.local.find(&form)?.filter(|pin| pin.mark() != Some(false));
+            let pin = self.service.local.find(&form)?.filter(|pin| pin.mark() != Some(false) && counts(pin));
             let Some(pin) = pin else { continue };
             let network = self.service.network.clone();
             let judge = move || network.is_public_anywhere(&pin).then_some(pin);

@@ -126,12 +126,7 @@ fn is_private_preview(pin: &Pin, file: &NodePath, tree: &Tree) -> Result<bool> {
 /// Whether everybody may read all of a pin, whoever keeps a private copy of it. Only its added entries and its
 /// first others are looked at, since a private folder's pin may have a million.
 fn is_whole_in_common_folder(pin: &Pin, tree: &Tree, mirroring: &Mirroring) -> Result<bool> {
-    let is_common = |path: &NodePath| {
-        path.area() == ROOT
-            && path.node.cid() == Some(pin.cid)
-            && Viewer::Other.sees(path.access())
-            && !mirroring.covers(path)
-    };
+    let is_common = |path: &NodePath| path.shows_to_everybody(&pin.cid) && !mirroring.covers(path);
     let added = tree.added_index(&pin.cid)?.into_iter().map(|(id, _)| id);
     for id in added.chain(tree.users(&pin.cid, None, Command::MAX_BATCH)?) {
         if tree.path_to(id)?.as_ref().is_some_and(is_common) {

@@ -163,6 +163,7 @@ impl PinService {
                 if let PinHealth::Failed(_) = judge_parts(pin, &before, &[]) {
                     self.recover(&cid, false).await?;
                 }
+                self.confirm_depth(cid, &options).await?;
             }
             None => {
                 let options = self.options_of(&cid, options)?;

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | here, `options`, `amend`, `update` | pinning and unpinning; changing a pin that exists; copying its options |
 //! | `requests`, `versions` | requests of the pinning service; names with versions, for mixed clusters |
+//! | `depth` | a recursive pin of a CID whose direct pin files have deepened |
 //! | `replacement` | replaced pins, which stay until their successors have their copies |
 //! | `parts` | pins that keep the parts of an incomplete upload |
 //! | `status`, `health`, `summary` | what the holders say |
@@ -16,6 +17,7 @@
 pub mod amend;
 mod content;
 mod dead;
+mod depth;
 mod garbage;
 pub mod health;
 pub mod hold;
@@ -121,17 +123,20 @@ impl PinService {
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
         self.local.check_writable()?;
         self.local.check_clock(options.expire_at).await?;
-        if options.keep != KeptOptions::default() && options.pin_update.is_none() {
-            return self.pin_again(cid, &options).await;
-        }
-        let pin = match self.build_pin(cid, &options).await {
-            Err(error) if matches!(error.kind(), Kind::Conflict | Kind::NotFound) => {
-                self.local.catch_up().await?;
-                self.build_pin(cid, &options).await?
-            }
-            built => built?,
+        let pin = if options.keep != KeptOptions::default() && options.pin_update.is_none() {
+            self.pin_again(cid, &options).await?
+        } else {
+            let pin = match self.build_pin(cid, &options).await {
+                Err(error) if matches!(error.kind(), Kind::Conflict | Kind::NotFound) => {
+                    self.local.catch_up().await?;
+                    self.build_pin(cid, &options).await?
+                }
+                built => built?,
+            };
+            self.commit(pin).await?
         };
-        self.commit(pin).await
+        self.confirm_depth(cid, &options).await?;
+        Ok(pin)
     }
 
     /// The pin to commit, as far as this peer knows.

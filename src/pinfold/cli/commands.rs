@@ -601,11 +601,11 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &["n"], "only show what would move"),
     }
 
-    Leftovers = command("leftovers", Programs::P, CommandSide::Client, "Lists or deletes content that only a rejoined board knew")
+    Leftovers = command("leftovers", Programs::P, CommandSide::Client, "Lists or deletes content that a board has from a former cluster")
         .details(
-            "A board that gives up its own changes to join a cluster keeps the content that this cluster never had. \
-             Save it with `pinfold get CID`, keep it with `pinfold pin add CID`, or delete it. Only boards in reach are \
-             asked.",
+            "A board that gives up its own changes to join a cluster keeps the content that this cluster never had, \
+             and so does one that runs `state import`. Save it with `pinfold get CID`, keep it with `pinfold pin add \
+             CID`, or delete it. Only boards in reach are asked.",
         ) => {
         forget: Option<String> = Flag::value("forget", &[], "CID", "delete this for good"),
         empty: bool = Flag::switch("empty", &[], "delete all of it for good"),

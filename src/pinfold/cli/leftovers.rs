@@ -1,4 +1,4 @@
-//! `leftovers`: content that only a rejoined board knew.
+//! `leftovers`: content that a board has from a former cluster.
 
 use super::commands;
 use super::ctl::Ctl;

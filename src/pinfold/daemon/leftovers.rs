@@ -8,7 +8,7 @@ use pinfold_base::durable;
 use pinfold_base::error::{Error, Result};
 use pinfold_cluster::accounts::VAULT_FILE;
 use pinfold_cluster::backup::former_kubo::FormerKubo;
-use pinfold_cluster::{FormerCluster, LeftoverList};
+use pinfold_cluster::{FormerCluster, LeftoverList, PrivateContentList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
 use pinfold_state::store::{self, LogStore as _, StateStore, StoreOptions};
@@ -55,8 +55,15 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
 }
 
 fn list(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, former: FormerCluster) -> Result<()> {
+    let tree = Tree(state.clone());
+    if let Err(error) = PrivateContentList::in_folder(folder.path()).record(&tree) {
+        log::warn!(
+            target: "service",
+            "cannot record which content was private, so the next cluster's users can read it by its CID: {error}"
+        );
+    }
     LeftoverList::in_folder(folder.path()).record(state, former)?;
-    FormerKubo::new(folder.path(), data).note_departure(&Tree(state.clone()))
+    FormerKubo::new(folder.path(), data).note_departure(&tree)
 }
 
 /// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.

@@ -161,6 +161,7 @@ impl<'d> TreeEditor<'d> {
             }
             Op::HideGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, true)?),
             Op::ForgetGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, false)?),
+            Op::ConfirmDepth(cid) => Ok(self.confirm_depth(&cid.0)?),
             Op::ExpectPrivate => Ok(self.expect_private()?),
             Op::Restore(step) => self.restore(step),
             Op::Keep(record) => self.keep(crate::Pin::decode(&record)?),
@@ -332,7 +333,8 @@ impl<'d> TreeEditor<'d> {
     }
 
     fn set(&mut self, id: EntryId, setting: EntrySetting) -> ApplyResult<()> {
-        let drops_removed_cids = self.txn.speaks(version::DEEPENED_PINS)?;
+        let drops_removed_cids =
+            matches!(setting, EntrySetting::Form(_)) && self.txn.speaks(version::DEEPENED_PINS)?;
         let is_open = |path: &NodePath| match setting {
             // A restore also sets these on entries in Removed.
             EntrySetting::MinBoards(_) | EntrySetting::Keep(_) | EntrySetting::Dormant(_) => true,

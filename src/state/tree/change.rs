@@ -198,6 +198,8 @@ pub enum Op {
     /// Like [`Op::DeletedFiles`], and a restore may have left folders of this keeper incomplete. Needs
     /// [`version::DEEPENED_PINS`].
     MissingFiles(StoredCid),
+    /// Makes a [deepened](super::direct_pins) pin an ordinary recursive one. Needs [`version::CONFIRMED_DEPTH`].
+    ConfirmDepth(StoredCid),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -282,7 +284,9 @@ impl Op {
             Op::UnmarkContent { cid, .. } | Op::NoDeletedFiles { pin: cid, .. } | Op::DeletedFiles(cid) => {
                 check_cid(&cid.0)
             }
-            Op::HideGarbage(cid) | Op::ForgetGarbage(cid) | Op::MissingFiles(cid) => check_cid(&cid.0),
+            Op::HideGarbage(cid) | Op::ForgetGarbage(cid) | Op::MissingFiles(cid) | Op::ConfirmDepth(cid) => {
+                check_cid(&cid.0)
+            }
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
             Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
@@ -346,6 +350,7 @@ impl Op {
             Op::ReplacesPrivate(_) => version::ENDING_LINKS,
             Op::HideGarbage(_) | Op::ForgetGarbage(_) => version::HIDDEN_GARBAGE,
             Op::MissingFiles(_) => version::DEEPENED_PINS,
+            Op::ConfirmDepth(_) => version::CONFIRMED_DEPTH,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::Set(_, EntrySetting::KeptAtLeast(_)) => version::SOURCE_IDENTITIES,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {

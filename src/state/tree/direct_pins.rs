@@ -2,16 +2,16 @@
 //!
 //! Such a pin was asked for one block, so it must never publish the rest. It usually gets a private mark. That would hide
 //! common files too, so while there are any, or while the place of the files is still open, the pin is only *deepened*: it
-//! has no mark, and its content is public only if the files are.
+//! has no mark, and its content is public only if the files are. That ends when somebody asks for a recursive pin.
 
 use super::apply::TreeEditor;
 use super::content::has_common_user;
 use super::{
-    deleted_files, is_common, rows, EntryKind, Lookup, NodePath, RestoreLookup as _, Tree, ROOT, STAGED,
+    deleted_files, rows, EntryKind, Lookup, NodePath, Op, RestoreLookup as _, StoredCid, Tree, ROOT, STAGED,
 };
 use crate::claims::Claims;
 use crate::transaction::Transaction;
-use crate::{version, Pin};
+use crate::{version, Event, Pin};
 use cid::Cid;
 use pinfold_base::error::Result;
 
@@ -33,8 +33,7 @@ pub(crate) fn set_deepened(txn: &mut Transaction, pin: &Cid, on: bool) -> Result
 /// An export has no deepened pins. It marks one as private, unless a common folder has all of its content.
 pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
     let cid = pin.cid;
-    let is_whole =
-        |path: NodePath| Ok(path.area() == ROOT && path.node.cid() == Some(cid) && is_common(path.access()));
+    let is_whole = |path: NodePath| Ok(path.shows_to_everybody(&cid));
     if pin.mark().is_none()
         && !pin.only_requested
         && is_deepened(tree, &cid)?
@@ -43,6 +42,15 @@ pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
         pin.set_mark(Some(false));
     }
     Ok(pin)
+}
+
+/// The operation that follows a request for a recursive pin, if the pin is deepened. There is none for content that may be
+/// private: only the direct pin has let the request pass. Blocks.
+pub fn confirming_depth(tree: &Tree, pin: Cid) -> Result<Option<Op>> {
+    let can_confirm = is_deepened(tree, &pin)?
+        && tree.speaks(version::CONFIRMED_DEPTH)?
+        && tree.keeps_only_common_files(&pin)?;
+    Ok(can_confirm.then_some(Op::ConfirmDepth(StoredCid(pin))))
 }
 
 fn is_single_block(path: &NodePath, pin: &Cid) -> bool {
@@ -58,6 +66,14 @@ impl TreeEditor<'_> {
     pub(super) fn recheck_direct_pin(&mut self, pin: Cid) -> Result<()> {
         if is_deepened(&*self.txn, &pin)? {
             self.dirty_pins.entry(pin).or_default();
+        }
+        Ok(())
+    }
+
+    pub(super) fn confirm_depth(&mut self, pin: &Cid) -> Result<()> {
+        if is_deepened(&*self.txn, pin)? {
+            self.events.extend(self.txn.pin(pin)?.map(|record| Event::Moved(record.into())));
+            set_deepened(self.txn, pin, false)?;
         }
         Ok(())
     }

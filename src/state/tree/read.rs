@@ -73,6 +73,11 @@ impl NodePath {
         self.top()?.entry.access()
     }
 
+    /// Whether this is an entry of a common folder, with exactly this content.
+    pub fn shows_to_everybody(&self, cid: &Cid) -> bool {
+        self.area() == ROOT && self.node.cid() == Some(*cid) && readers::is_common(self.access())
+    }
+
     /// The innermost replication setting, raised to what added entries along the path request as pins.
     pub fn copies(&self) -> Option<ReplicationFactors> {
         self.nodes().fold(None, |above, node| {
@@ -381,6 +386,13 @@ impl Tree {
     /// Everything below a folder, each folder before its contents.
     pub fn walk(&self, folder: EntryId) -> TreeWalk {
         TreeWalk { is_deep: true, ..self.list(folder) }
+    }
+
+    /// Whether everybody may read every file of a pin. No entry says who may read deleted files, or those that a restore
+    /// has not brought back yet.
+    pub fn keeps_only_common_files(&self, pin: &Cid) -> Result<bool> {
+        Ok(!super::deleted_files::may_be_in(self, pin)?
+            && !self.any_user(pin, |path| Ok(!readers::is_common(self.access(&path)?.as_ref())))?)
     }
 
     /// Whether a pin is there only for files, and one of them is an added entry that has not been removed.

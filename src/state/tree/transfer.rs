@@ -4,16 +4,18 @@
 //! records travel in an extra field, `tree`, of the first lines, folders before their contents. If the pins
 //! run out first, the last one is repeated.
 
-use super::{deleted_files, direct_pins};
 use super::{
-    Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
-    RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
+    deleted_files, direct_pins, Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms,
+    FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED,
+    REMOVED, ROOT,
 };
 use crate::{Pin, PinMode, PinReader};
+use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{json, PinJson};
 use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
 use std::io::{self, BufRead, Read as _};
 
 /// A line takes no further record once it has this many bytes.
@@ -121,16 +123,20 @@ impl EntryRecord {
         let pins = PinReader::new(tree.0.clone());
         let mut ops = Vec::new();
         for (at, cid) in self.owns.iter().take(2).enumerate() {
-            let is_imported = |pin: Pin| {
-                !pin.only_requested
-                    && pin.mode == PinMode::Recursive
-                    && self.pinned.get(at).is_none_or(|then| *then == pin.timestamp.secs)
+            let Some(pin) = pins.get(&cid.0)? else { continue };
+            let saved_time = self.pinned.get(at);
+            let is_imported = !pin.only_requested
+                && pin.mode == PinMode::Recursive
+                && saved_time.is_none_or(|then| *then == pin.timestamp.secs);
+            // A restore creates no plain pin, but its claim makes a direct one recursive and either deepened or private.
+            let may_be_older = || {
+                let is_doubtful = saved_time.is_none()
+                    || pin.mark() == Some(false)
+                    || direct_pins::is_deepened(tree, &cid.0)?;
+                Ok::<_, Error>(is_doubtful && tree.restore_claim(&cid.0)?.is_some())
             };
-            // The import creates no plain pin for a CID that already has entries, or a direct pin.
-            if pins.get(&cid.0)?.is_some_and(is_imported)
-                && !tree.needs(&cid.0)?
-                && !direct_pins::is_deepened(tree, &cid.0)?
-            {
+            // The import creates no plain pin for a CID that already has entries.
+            if is_imported && !tree.needs(&cid.0)? && !may_be_older()? {
                 ops.push(Op::TakeOver(*cid, 0));
             }
         }
@@ -216,6 +222,13 @@ impl Tree {
         Ok(is_shown || sees_some && sees_all)
     }
 
+    fn hides_files_of(&self, pin: &Cid, viewer: &Viewer) -> Result<bool> {
+        self.any_user(pin, |path| {
+            let is_placed = [ROOT, REMOVED].contains(&path.area()) && path.remnant().is_none();
+            Ok(is_placed && !viewer.sees(self.access(&path)?.as_ref()))
+        })
+    }
+
     pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<EntryRecord>> {
         let (tree, pins) = (self.clone(), PinReader::new(self.0.clone()));
         let reader = viewer.clone();
@@ -235,6 +248,7 @@ impl Tree {
         let tree = self.clone();
         let has_deleted_files = deleted_files::are_in_any_pin(self) != Ok(false)
             || !self.restores().is_ok_and(|all| all.is_empty());
+        let mut partly_hidden = HashMap::new();
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
@@ -285,11 +299,17 @@ impl Tree {
                 }
                 moves.extend(is_shown.then_some(former));
             }
+            // To whoever imports this, the files that the reader may not see are deleted ones.
+            let beside_deleted = match entry.keeper.filter(|_| entry.is_folder() || entry.is_bundled()) {
+                Some(StoredCid(pin)) if has_deleted_files && deleted_files::may_be_in(&tree, &pin)? => true,
+                Some(StoredCid(pin)) if reader != Viewer::Board => match partly_hidden.get(&pin) {
+                    Some(known) => *known,
+                    None => *partly_hidden.entry(pin).or_insert(tree.hides_files_of(&pin, &reader)?),
+                },
+                _ => false,
+            };
             Ok(EntryRecord {
-                beside_deleted: entry
-                    .keeper
-                    .filter(|_| has_deleted_files && (entry.is_folder() || entry.is_bundled()))
-                    .map_or(Ok(false), |pin| deleted_files::may_be_in(&tree, &pin.0))?,
+                beside_deleted,
                 half_restored: entry
                     .keeper
                     .filter(|_| has_deleted_files && entry.is_folder())
@@ -379,11 +399,11 @@ pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
     loop {
         let mut line = Vec::new();
         offset += export.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? as u64;
-        let tree = memchr::memmem::find(&line, FIELD);
-        if line.is_empty() || tree.is_none() && end.is_none() {
+        let length = pin_in(&line).len();
+        if line.is_empty() || length == line.len() && end.is_none() {
             return Ok(end);
         }
-        line.truncate(tree.unwrap_or(line.len()));
+        line.truncate(length);
         if line != last {
             (end, last) = (Some(offset), line);
         }

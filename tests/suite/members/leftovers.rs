@@ -330,3 +330,39 @@ fn a_recovery_does_not_cover_an_older_copy_with_a_shorter_log() {
     home.start(&["daemon", "--bootstrap", &far.address()]);
     becomes(["after"], || leftovers(far));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn private_files_stay_hidden_when_their_cluster_ends() {
+    for ending in ["state cleanup -f", "state import -f EMPTY"] {
+        let mut cluster = Cluster::with(1, |_, config| open_to_users(config));
+        let files = [("inner", "private"), ("removed", "private too"), ("page", "common")];
+        let (private, common) =
+            (cluster.local("diary", &files), cluster.local("site", &[("page", "common")]));
+        let old = cluster.local("old", &[("deleted", "deleted for good")]);
+        let taxes = cluster.local("taxes", &[("form", "unpinned")]);
+        let empty = format!("{}/list", cluster.local("empty", &[("list", "[]")]));
+        let board = &mut cluster.peers[0];
+        board.add_user("ann", &[]);
+        let old = board.does(&["add", "-Qr", "--into", "ann", &old]);
+        let deleted = board.does(&["ls", "--cid", "ann/old/deleted"]);
+        delete(board, "ann/old", &old);
+        board.runs(&format!("add -r --into ann {private}; add -r {common}"));
+        let [inner, removed, page] = ["ann/diary/inner", "ann/diary/removed", "site/page"]
+            .map(|path| board.does(&["ls", "--cid", path]));
+        board.does(&["rm", "ann/diary/removed"]);
+        let unpinned = board.does(&["add", "-Qr", &taxes]);
+        board.runs(&format!("access taxes --owner ann --others none; pin rm {unpinned}"));
+        board.stop();
+        // The second cluster ends before it has read the list.
+        board.runs(&format!("{0}; {0}", ending.replace("EMPTY", &empty)));
+        board.start(&["daemon"]);
+        let admin = board.add_user("bea", &[]);
+        becomes(false, || board.folder.join("private-content.ndjson").exists());
+        let statuses = [deleted, inner, removed, unpinned, page].map(|cid| {
+            assert!(board.stores(&cid));
+            admin.status(board.rest(), &format!("GET /ipfs/{cid}"))
+        });
+        assert_eq!(statuses, [403, 403, 403, 403, 200], "{ending}");
+    }
+}

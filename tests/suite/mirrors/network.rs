@@ -276,3 +276,18 @@ fn making_a_mirror_private_names_a_link_and_another_form_of_a_cid() {
         assert!(said.contains(&note), "{said}");
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_of_another_form_does_not_conceal_a_shared_folder() {
+    let sites = Sites::of(Cluster::of(1), boards(1, &json!({})), &[("a", "also ours")]);
+    let boat = sites.boards().1;
+    boat.go_public("--marked");
+    boat.does(&["add", "-r", &sites.harbour.local("Docs", &[("in/copy", "also ours")])]);
+    let listed: cid::Cid = boat.does(&["ls", "--cid", "Docs/in"]).parse().unwrap();
+    let folder = listed.into_v1().unwrap();
+    boat.runs(&format!("pin add --mode=direct --public {listed}; pin add --public {folder}"));
+    sites.trip();
+    let said = String::from_utf8_lossy(&boat.ctl(&["private", "Charts"]).stderr).into_owned();
+    assert!(said.contains(&format!("private {folder}`")), "{said}");
+}

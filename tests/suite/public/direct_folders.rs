@@ -134,3 +134,29 @@ fn the_successor_of_a_direct_pin_shares_no_more_than_it_did() {
     board.runs(&format!("pin rm {1}; pin update {0} {1}", first.root, second.root));
     assert_withheld(board, &stranger, &second.file, "an update");
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_recursive_pin_goes_on_sharing_what_a_direct_pin_had_first() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    for (place, call, is_shared) in [
+        ("rest", "/pins/CID", true),
+        ("kubo", "/api/v0/pin/add?arg=CID", true),
+        ("followed", "/api/v0/pin/add?arg=CID&progress=true", true),
+        ("renamed", "/pins/CID?keep=true&name=other", false),
+    ] {
+        let folder = pin_root(&cluster, place, &[]);
+        add(board, &folder, &[]);
+        board.does(&["rm", place]);
+        let api = if call.starts_with("/api") { board.proxy() } else { board.rest() };
+        assert_eq!(send(api, "POST", &call.replace("CID", &folder.root), &[], None).unwrap().status, 200);
+        if is_shared {
+            becomes(true, || stranger.gets(&folder.file));
+        }
+        let rounds = board.rounds("tree-update");
+        board.does(&["removed", "--empty"]);
+        becomes(true, || board.rounds("tree-update") > rounds);
+        assert_eq!(mark(board, &folder.root).is_null(), is_shared, "{place}");
+    }
+}

@@ -7,14 +7,21 @@ use crate::support::logins::Login;
 use crate::support::public::{set, with_gateway};
 use serde_json::json;
 
-fn back_up(cluster: &Cluster) -> String {
+pub(super) fn back_up(cluster: &Cluster) -> String {
     let backup = cluster.local("backup", &[]);
     cluster.peers[0].does(&["backup", "--content", &backup]);
     backup
 }
 
-fn status(board: &Peer, cid: &str) -> u16 {
+pub(super) fn status(board: &Peer, cid: &str) -> u16 {
     get(board, &format!("/ipfs/{cid}?format=raw")).status
+}
+
+/// Stops a restore once it has brought back `path`.
+pub(super) fn restore_up_to(board: &Peer, backup: &str, path: &str) {
+    for commits in (1..).take_while(|_| !board.ctl(&["ls", path]).status.success()) {
+        board.stopping_after(commits, || board.refuses(&["restore", backup], "PINFOLD_TEST_COMMITS"));
+    }
 }
 
 /// Waits until the board serves a file that is newer than all earlier changes.
@@ -172,6 +179,7 @@ fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
         "public trip; restore BACKUP",
         "mv trip moved; restore BACKUP; rm trip; mv moved trip",
         "rm trip; restore --discard",
+        "backup --content MEANWHILE; restore MEANWHILE",
         "backup --content MEANWHILE; restore --discard; rm trip; removed --empty; restore MEANWHILE",
     ] {
         let mut home = home(&json!({}));
@@ -184,9 +192,7 @@ fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
         board.runs("public --all; mv trip/z ann; rm trip; removed --empty");
         let is_pinned = || board.request("GET", &format!("/allocations/{folder}")).unwrap().0 == 200;
         becomes(false, is_pinned);
-        for commits in (1..).take_while(|_| !board.ctl(&["ls", "trip/a"]).status.success()) {
-            board.stopping_after(commits, || board.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
-        }
+        restore_up_to(board, &backup, "trip/a");
         assert!(!board.ctl(&["ls", "trip/c"]).status.success());
         assert_ne!(board.does(&["ls", "--cid", "trip"]), folder);
         board.runs(&ending.replace("BACKUP", &backup).replace("MEANWHILE", &home.local("meanwhile", &[])));
@@ -216,4 +222,16 @@ fn a_folder_is_shared_after_a_restore_although_its_copy_has_lost_a_file() {
     let (backup, board) = (back_up(&first), &second.peers[0]);
     board.runs(&format!("public --all; restore {backup}"));
     becomes(200, || status(board, &folder));
+}
+
+#[test]
+fn a_list_says_that_a_pin_has_files_that_its_reader_may_not_see() {
+    let home = crate::support::logins::opened();
+    let board = &home.peers[0];
+    let [_, admin] = ["ann", "bea"].map(|name| board.add_user(name, &[]));
+    let folder = board.does(&["add", "-Q", "--no-pin", &home.local("trip", &[("a", "one"), ("z", "two")])]);
+    // The plain pin keeps the folder's pin from being split.
+    board.runs(&format!("pin add {folder}; add {}; mv trip/z ann", home.local("trip", &[])));
+    let lists = [board.request("GET", "/backup").unwrap().1, admin.ask(board, "GET /backup", "").1];
+    assert_eq!(lists.map(|list| list.contains("beside_deleted")), [false, true]);
 }

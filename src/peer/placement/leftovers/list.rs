@@ -9,7 +9,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::types::json;
 use pinfold_base::{durable, lookup};
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::tree::{deleted_files, Lookup as _, Tree, Viewer, ROOT};
+use pinfold_state::tree::{Tree, ROOT};
 use pinfold_state::{recoveries, Applied, Pin, PinReader, RaftId, StateMachine};
 use pinfold_tracker::TableReader;
 use serde::{Deserialize, Serialize};
@@ -68,11 +68,9 @@ impl FormerPin {
     }
 
     fn described(pin: Pin, tree: &Tree) -> Result<Self> {
-        // No entry says who may read deleted files, or those that a restore has not brought back yet.
-        let mut is_common = pin.mark() != Some(false) && !deleted_files::may_be_in(tree, &pin.cid)?;
+        let is_common = pin.mark() != Some(false) && tree.keeps_only_common_files(&pin.cid)?;
         let mut shortest = None::<String>;
         tree.any_user(&pin.cid, |entry| {
-            is_common &= Viewer::Other.sees(tree.access(&entry)?.as_ref());
             let path = entry.path();
             if entry.area() == ROOT && shortest.as_ref().is_none_or(|known| path.len() < known.len()) {
                 shortest = Some(path);

@@ -12,10 +12,12 @@
 
 mod inherited;
 mod list;
+mod private_content;
 mod report;
 
 pub use inherited::record_inherited_pins;
 pub use list::{FormerCluster, LeftoverList};
+pub use private_content::PrivateContentList;
 pub use report::{BoardLeftovers, Leftover};
 
 use super::repin::CollectionGuard;
@@ -311,6 +313,9 @@ impl PlacementService {
 /// Settles the list after a start, and again while that can change anything.
 pub(super) struct LeftoverWorker {
     service: Arc<PlacementService>,
+    private_content: PrivateContentList,
+    /// Whether that list is done with.
+    has_hidden: bool,
     backoff: Backoff,
     /// The applied index at which only an admin's decision was left.
     idle_at: Option<u64>,
@@ -320,6 +325,8 @@ impl LeftoverWorker {
     pub(super) fn new(service: &Arc<PlacementService>) -> Self {
         LeftoverWorker {
             service: service.clone(),
+            private_content: PrivateContentList::in_folder(service.local.settings.folder.path()),
+            has_hidden: false,
             backoff: Backoff::new(MIN_PAUSE, MAX_PAUSE),
             idle_at: None,
         }
@@ -334,7 +341,7 @@ impl Worker for LeftoverWorker {
 
     async fn wait(&mut self, last: Option<Round>) {
         let local = &self.service.local;
-        if !self.service.may_have_leftovers() {
+        if self.has_hidden && !self.service.may_have_leftovers() {
             return std::future::pending().await;
         }
         let mut is_due = last.is_none();
@@ -349,6 +356,9 @@ impl Worker for LeftoverWorker {
     }
 
     async fn work(&mut self) -> Result<()> {
+        // A list that cannot be read must not hold up the leftovers.
+        let hiding = self.service.hide_former_private_content(&self.private_content).await;
+        self.has_hidden = hiding == Ok(true);
         let was_searched = &self.service.leftovers.was_searched;
         if !was_searched.load(Ordering::SeqCst) {
             self.service.find_leftovers().await?;
@@ -356,7 +366,7 @@ impl Worker for LeftoverWorker {
         }
         let applied = self.service.local.state.applied().index;
         let report = self.service.settle_leftovers(Deletion::None).await?;
-        self.idle_at = (!report.is_waiting).then_some(applied);
-        Ok(())
+        self.idle_at = (self.has_hidden && !report.is_waiting).then_some(applied);
+        hiding.map(drop)
     }
 }

@@ -34,7 +34,7 @@ pub(super) const ALL: [(&str, Step); 7] = [
 const STAMP_INTERVAL: usize = 4096;
 /// The number of bytes used to find a block on disk; enough to be unique.
 const NEEDLE: usize = 64;
-/// The multicodec of raw blocks, and the multihash that holds its content itself.
+/// The multihash that holds its content itself.
 const IDENTITY: u64 = 0;
 
 /// How much is done. A phase ends at its count or after its time, so a slow board does less instead of taking

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::public::PublicChange;
+use crate::tree::direct_pins::confirming_depth;
 use crate::tree::transfer::EntryRecord;
 use crate::{version, PinMode, PinRequest, RaiseVersion};
 use cid::Cid;
@@ -71,6 +72,7 @@ fn after(version: u16, steps: &str) -> World {
                 world.command(Command::Public(marking)).expect("accepted");
             }
             "pin again" => world.pin(PinChange::Claim(vec![recursive(None)])),
+            "ask for all" => world.apply(confirming_depth(&world.tree, root()).expect("readable")),
             "unpin" => world.pin(PinChange::Remove(root())),
             other => panic!("there is no step {other}"),
         }
@@ -123,6 +125,20 @@ fn otherwise_it_is_private_unless_an_admin_decides_or_it_has_one_block() {
 }
 
 #[test]
+fn a_recursive_pin_of_common_content_is_an_ordinary_one() {
+    for (version, steps, mark) in [
+        (version::CONFIRMED_DEPTH, "common, ask for all, delete", None),
+        (version::CONFIRMED_DEPTH, "common, move to private, ask for all, delete", Some(false)),
+        (version::CONFIRMED_DEPTH, "stage, ask for all, move to private", Some(false)),
+        (version::CONFIRMED_DEPTH, "restore, ask for all, release", Some(false)),
+        (version::DEEPENED_PINS, "common, ask for all, delete", Some(false)),
+    ] {
+        let world = after(version, steps);
+        assert_eq!((record(&world).mark(), is_deepened(&world)), (mark, false), "{steps}");
+    }
+}
+
+#[test]
 fn version_29_has_no_deepened_pins() {
     for (steps, mark) in [("stage, move to common", false), ("restore", false), ("common, delete", true)] {
         let world = after(version::SPLIT_MARKS, steps);
@@ -146,14 +162,24 @@ fn a_pin_that_is_direct_once_its_replacement_ends_is_marked_too() {
     assert!(pin.is_first_block_only());
 }
 
+/// The handovers of a saved file. `pinned` has the time of its pin, unless the backup is too old for that.
+fn handovers(world: &World, pinned: &[i64]) -> Vec<Op> {
+    let entry = Entry::new(20, "file", EntryKind::File, 3);
+    let saved =
+        serde_json::json!({ "folder": ROOT, "entry": entry, "owns": [StoredCid(root())], "pinned": pinned });
+    serde_json::from_value::<EntryRecord>(saved).expect("a record").handovers(&world.tree).expect("readable")
+}
+
 #[test]
 fn an_imported_file_does_not_take_over_a_direct_pin() {
     let mut world = with_direct_pin(version::DEEPENED_PINS, None);
-    let entry = Entry::new(20, "file", EntryKind::File, 3);
-    let saved = serde_json::json!({ "folder": ROOT, "entry": entry, "owns": [StoredCid(root())] });
-    let saved: EntryRecord = serde_json::from_value(saved).expect("a record");
-    assert_eq!(saved.handovers(&world.tree), Ok(Vec::new()));
-    assert_eq!(saved.handovers(&after(version::DEEPENED_PINS, "restore").tree), Ok(Vec::new()));
+    let same_second = [record(&world).timestamp.secs];
+    assert_eq!(handovers(&world, &same_second), []);
+    for steps in ["restore", "hide, restore"] {
+        assert_eq!(handovers(&after(version::DEEPENED_PINS, steps), &same_second), [], "{steps}");
+    }
+    assert_eq!(handovers(&after(version::SPLIT_MARKS, "restore"), &same_second), []);
+    assert_eq!(handovers(&after(version::DEEPENED_PINS, "pin again, restore"), &[]), []);
     world.pin(PinChange::Claim(vec![Pin { mode: PinMode::Recursive, ..direct(None) }]));
-    assert_eq!(saved.handovers(&world.tree), Ok(vec![Op::TakeOver(StoredCid(root()), 0)]));
+    assert_eq!(handovers(&world, &[]), [Op::TakeOver(StoredCid(root()), 0)]);
 }
