@@ -129,8 +129,9 @@ pub const SPLIT_MARKS: u16 = 29;
 /// private or removed files.
 pub const DEEPENED_PINS: u16 = 30;
 
-/// From this version on, a deepened pin becomes an ordinary one when it is pinned recursively.
-pub const CONFIRMED_DEPTH: u16 = 31;
+/// From this version on, a restore records [which folders it has not filled yet](super::tree::unfinished_folders), and
+/// a deepened pin becomes an ordinary one when it is pinned recursively.
+pub const UNFINISHED_FOLDERS: u16 = 31;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
@@ -165,7 +166,7 @@ const RELEASES: [((u64, u64), u16); 31] = [
     ((0, 33), HIDDEN_GARBAGE),
     ((0, 34), SPLIT_MARKS),
     ((0, 35), DEEPENED_PINS),
-    ((0, 36), CONFIRMED_DEPTH),
+    ((0, 36), UNFINISHED_FOLDERS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only

@@ -38,7 +38,7 @@ impl<'a> Download<'a> {
     pub fn refusal(self) -> Outcome<Option<String>> {
         match self.answer {
             Ok(answer) => Ok(answer.is_withheld().then(|| {
-                "one of its files is private by now, so only a backup on a board can have all of it"
+                "one of its files is private by now, or still being restored, so only a backup on a board can have all of it"
                     .to_owned()
             })),
             Err(Failure::Api(body)) => Ok(Some(body.message)),

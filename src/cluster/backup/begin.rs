@@ -71,7 +71,6 @@ impl BackupService {
             return Ok(first.boxed());
         }
         files.renew_restore(id).await?;
-        files.note_stopped_restores().await?;
         let has_begun = earlier.is_some_and(|(_, restore)| restore.pins > 0);
         // The CIDs may be those of private files.
         if !has_begun || *files.viewer() != Viewer::Board {

@@ -7,7 +7,9 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs;
-use pinfold_state::tree::{deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, REMOVED, ROOT};
+use pinfold_state::tree::{
+    deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, RestoreLookup as _, REMOVED, ROOT,
+};
 use std::future::ready;
 
 /// The operation that makes a folder count as changed.
@@ -23,6 +25,16 @@ impl Files {
         };
         let pin = self.tree.bundle(&keeper.0)?.pin.0;
         Ok(deleted_files::may_be_missing(&self.tree, &pin)? && self.lacks_any_entry(folder).await?)
+    }
+
+    /// The operation for a folder that a restore does not continue, although an earlier run may have stopped in it.
+    pub(super) fn leaving_behind(&self, folder: &Node) -> Result<Option<Op>> {
+        match folder.keeper.filter(|_| folder.is_folder() && folder.content.is_some()) {
+            Some(keeper) if self.tree.restore_claim(&keeper.0)?.is_some() => {
+                deleted_files::noting_missing(&self.tree, keeper)
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Makes the half-restored folders of a pin count as changed. Call this before the pin forgets that it may have some.

@@ -43,12 +43,12 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::types::FolderAccess;
 use pinfold_peer::principal::Principal;
-use pinfold_state::mark_in;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
-    noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _, Node,
-    NodePath, Op, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
+    noting_moves, unfinished_folders, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace,
+    Lookup as _, Node, NodePath, Op, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
+use pinfold_state::{mark_in, version};
 use queue::CommitQueue;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -150,6 +150,8 @@ struct Destination {
     has_gap: bool,
     /// Whether the folder is being rebuilt exactly as saved, and so keeps its CID and modification time.
     rebuilds: bool,
+    /// Whether the folder is [unfinished](unfinished_folders) until this level ends.
+    is_unfinished: bool,
     form: FolderForm,
     /// The folder is known not to be in an added entry.
     is_ordinary: bool,
@@ -248,7 +250,10 @@ impl TreeMerge {
             for saved in std::mem::take(&mut self.level().deferred) {
                 Box::pin(self.restore(saved, false)).await?;
             }
-            self.levels.pop();
+            if let Some(MergeTarget::At(to)) = self.levels.pop().map(|level| level.place) {
+                let finishing = to.is_unfinished.then_some(Op::Unfinished(to.id, false));
+                self.queue.push(Vec::from_iter(finishing), None).await?;
+            }
         }
         Ok(())
     }
@@ -320,6 +325,12 @@ impl TreeMerge {
         let entry = &saved.record.entry;
         self.keep_private(entry, twin.as_ref().or(known.as_ref().map(|known| &known.node))).await?;
         let elsewhere = known.as_ref().filter(|known| known.area() == ROOT || level.is_removed);
+        if let Some(left) =
+            known.as_ref().filter(|known| twin.as_ref().is_none_or(|twin| twin.id != known.node.id))
+        {
+            let noting = self.files.leaving_behind(&left.node)?;
+            self.queue.push(Vec::from_iter(noting), None).await?;
+        }
         let has_moved = |known: &&NodePath| {
             let is_in_place =
                 known.node.folder == self.present_id(saved.record.folder) && known.node.name == entry.name;
@@ -465,6 +476,10 @@ impl TreeMerge {
             // Quotas are not checked while a folder is rebuilt.
             rebuilds &= !entry.is_folder() || self.fits(entry.size, to).await?;
         }
+        let is_unfinished = entry.is_folder()
+            && entry.content.is_some()
+            && self.files.tree.speaks(version::UNFINISHED_FOLDERS)?;
+        ops.extend(is_unfinished.then_some(Op::Unfinished(entry.id, true)));
         ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
         let is_public = record.claim.added().is_some_and(|added| mark_in(&added.metadata) == Some(true));
         if is_public {
@@ -478,6 +493,7 @@ impl TreeMerge {
             is_new: true,
             has_gap: false,
             rebuilds: rebuilds || self.level().is_removed,
+            is_unfinished,
             form: entry.as_folder().map(|folder| folder.form).unwrap_or_default(),
             is_ordinary: true,
         })
@@ -532,12 +548,14 @@ impl TreeMerge {
                 MergeTarget::At(above) if above.id != ROOT => above.access.clone(),
                 _ => None,
             };
+            let has_saved_cid = present.content.is_some() && present.content == saved.record.entry.content;
+            let fills_it = has_saved_cid && !saved.is_ancestor && !saved.record.half_restored;
             level.place = MergeTarget::At(Destination {
                 id: present.id,
                 access: folder.access.clone().or(above),
                 // An earlier restore may have been interrupted in this folder.
-                rebuilds: level.is_removed
-                    || present.content.is_some() && present.content == saved.record.entry.content,
+                rebuilds: level.is_removed || has_saved_cid,
+                is_unfinished: fills_it && unfinished_folders::contains(&self.files.tree, present)?,
                 form: folder.form,
                 ..Destination::default()
             });
@@ -559,7 +577,7 @@ impl TreeMerge {
         let tree = self.files.tree.clone();
         let level = self.level();
         let MergeTarget::At(to) = &mut level.place else { return Ok(()) };
-        if to.has_gap || !to.rebuilds || level.is_removed {
+        if to.has_gap || !to.rebuilds || level.is_removed && !tree.speaks(version::DEEPENED_PINS)? {
             return Ok(());
         }
         // An existing folder with that CID has the entry, unless an earlier restore has stopped in it.

@@ -71,22 +71,6 @@ impl Files {
         self.commit(vec![Op::Restore(RestoreStep::Renew(id))]).await
     }
 
-    /// Call this when a restore begins. It may end the claims of earlier ones without completing their folders.
-    #[boxed]
-    pub async fn note_stopped_restores(&self) -> Result<()> {
-        let (mut after, mut batch) = (None, OpBatch::default());
-        loop {
-            let tree = self.tree.clone();
-            let page = runtime::unblock(move || claims_after(&tree, after.as_ref(), false)).await?;
-            let Some((last, ..)) = page.last() else { return self.commit(batch.take()).await };
-            after = Some(*last);
-            for (cid, ..) in page.into_iter().filter(|(.., is_partial)| *is_partial) {
-                let noting = deleted_files::noting_missing(&self.tree, StoredCid(cid))?;
-                self.push(&mut batch, Vec::from_iter(noting)).await?;
-            }
-        }
-    }
-
     /// The view for the restore `id`. It may link to hidden files only if no other restore can have hidden them.
     pub fn restoring(self, id: Option<RestoreId>) -> Result<Files> {
         Ok(Files { is_restoring: self.tree.restores()?.iter().all(|(other, _)| Some(*other) == id), ..self })

@@ -11,8 +11,8 @@ use pinfold_public::PublicRoot;
 use pinfold_state::roster::Roster;
 use pinfold_state::tree::mirrors::{MirrorLookup as _, Mirroring};
 use pinfold_state::tree::{
-    deleted_files, direct_pins, Lookup as _, NodePath, RestoreLookup as _, StoredCid, Tree, Viewer,
-    DISCARDED, LINKED, REMOVED, ROOT,
+    deleted_files, direct_pins, unfinished_folders, Lookup as _, NodePath, RestoreLookup as _, StoredCid,
+    Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinMode, PinReader, PinType};
 
@@ -162,6 +162,7 @@ pub fn has_private_files(tree: &Tree) -> Result<bool> {
     if tree.area(REMOVED)?.files() > 0
         || deleted_files::are_in_any_pin(tree)?
         || !tree.restores()?.is_empty()
+        || unfinished_folders::exist(tree)?
         || !tree.mirroring()?.mirrors.is_empty()
     {
         return Ok(true);

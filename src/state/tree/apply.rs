@@ -112,6 +112,7 @@ impl<'d> TreeEditor<'d> {
                 if self.txn.note(LeaderNote::Review)? == Some(review) {
                     self.events.push(Event::TrustChanged);
                     super::deleted_files::forget(self.txn, &pin.0)?;
+                    self.finish_folders_of(&pin.0)?;
                 }
                 Ok(())
             }
@@ -161,6 +162,7 @@ impl<'d> TreeEditor<'d> {
             }
             Op::HideGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, true)?),
             Op::ForgetGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, false)?),
+            Op::Unfinished(id, is_unfinished) => Ok(self.set_unfinished(id, is_unfinished)?),
             Op::ConfirmDepth(cid) => Ok(self.confirm_depth(&cid.0)?),
             Op::ExpectPrivate => Ok(self.expect_private()?),
             Op::Restore(step) => self.restore(step),

@@ -198,8 +198,11 @@ pub enum Op {
     /// Like [`Op::DeletedFiles`], and a restore may have left folders of this keeper incomplete. Needs
     /// [`version::DEEPENED_PINS`].
     MissingFiles(StoredCid),
-    /// Makes a [deepened](super::direct_pins) pin an ordinary recursive one. Needs [`version::CONFIRMED_DEPTH`].
+    /// Makes a [deepened](super::direct_pins) pin an ordinary recursive one. This and the next need
+    /// [`version::UNFINISHED_FOLDERS`].
     ConfirmDepth(StoredCid),
+    /// Says whether a folder is [unfinished](super::unfinished_folders).
+    Unfinished(EntryId, bool),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -314,6 +317,7 @@ impl Op {
             | Op::Spend(..)
             | Op::ForgetMove { .. }
             | Op::End(..)
+            | Op::Unfinished(..)
             | Op::AdoptLink(_) => Ok(()),
         }
     }
@@ -350,7 +354,7 @@ impl Op {
             Op::ReplacesPrivate(_) => version::ENDING_LINKS,
             Op::HideGarbage(_) | Op::ForgetGarbage(_) => version::HIDDEN_GARBAGE,
             Op::MissingFiles(_) => version::DEEPENED_PINS,
-            Op::ConfirmDepth(_) => version::CONFIRMED_DEPTH,
+            Op::ConfirmDepth(_) | Op::Unfinished(..) => version::UNFINISHED_FOLDERS,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::Set(_, EntrySetting::KeptAtLeast(_)) => version::SOURCE_IDENTITIES,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {

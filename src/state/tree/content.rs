@@ -374,6 +374,7 @@ impl TreeEditor<'_> {
         self.mark_pins_dirty(&node, true);
         if node.is_folder() {
             self.txn.replace(rows::split_folder(node.id), None)?;
+            self.forget_unfinished(&node)?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! Those files have no entry that would say who may read them. So a board that shares everything withholds
 //! such a pin until it has been pruned, or the leader has found that all its files are still needed.
 
-use super::{rows, Lookup, Op, RestoreLookup as _, StoredCid};
+use super::{rows, unfinished_folders, Lookup, Op, RestoreLookup as _, StoredCid};
 use crate::transaction::Transaction;
 use crate::version;
 use cid::Cid;
@@ -21,12 +21,16 @@ pub fn are_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
 
 /// The same, or a restore keeps the pin, whose files may not all come back.
 pub fn may_be_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(are_in(state, pin)? || state.restore_claim(pin)?.is_some())
+    Ok(are_in(state, pin)? || is_being_restored(state, pin)?)
 }
 
 /// Whether even a folder with its original CID may lack files of the pin, because a restore has not finished there.
 pub fn may_be_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(is_noted_as_missing(state, pin)? || state.restore_claim(pin)?.is_some())
+    Ok(is_noted_as_missing(state, pin)? || is_being_restored(state, pin)?)
+}
+
+fn is_being_restored(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(state.restore_claim(pin)?.is_some() || unfinished_folders::any_in(state, pin)?)
 }
 
 fn is_noted_as_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {

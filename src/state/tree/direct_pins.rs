@@ -48,7 +48,7 @@ pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
 /// private: only the direct pin has let the request pass. Blocks.
 pub fn confirming_depth(tree: &Tree, pin: Cid) -> Result<Option<Op>> {
     let can_confirm = is_deepened(tree, &pin)?
-        && tree.speaks(version::CONFIRMED_DEPTH)?
+        && tree.speaks(version::UNFINISHED_FOLDERS)?
         && tree.keeps_only_common_files(&pin)?;
     Ok(can_confirm.then_some(Op::ConfirmDepth(StoredCid(pin))))
 }

@@ -20,6 +20,7 @@
 //! | `attributes` | the times and modes that an append-only token has overwritten |
 //! | `preview` | how previews count towards a quota |
 //! | `restore` | the claims of restores |
+//! | `unfinished_folders` | folders that have their saved CIDs before their entries |
 //! | `marks` | what removals and moves do to public marks |
 //! | `private_successors` | how private marks and restrictions outlast a replacement |
 //! | `mirrors` | sources and mirrors |
@@ -76,6 +77,7 @@ mod succession;
 #[cfg(test)]
 pub(super) mod tests;
 pub mod transfer;
+pub mod unfinished_folders;
 
 pub use attributes::{AttributeRecord, FormerAttributes};
 pub use audit::TreeAudit;

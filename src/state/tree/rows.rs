@@ -10,6 +10,7 @@
 //! | `t/b`, CID | the [`Bundle`](super::Bundle) of pins that keep the entries which name this CID |
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
 //! | `t/d`, CID | nothing, or 1 after a stopped restore: this pin may hold [deleted files](super::deleted_files) |
+//! | `t/f`, CID, id | nothing: this folder, which that pin keeps, is [unfinished](super::unfinished_folders) |
 //! | `t/g`, multihash | nothing: this is [hidden garbage](super::hidden_garbage) |
 //! | `t/h`, id | nothing: this discarded entry was restricted |
 //! | `t/u`, CID | nothing: this direct pin is [deepened](super::direct_pins) |
@@ -39,6 +40,7 @@ pub(super) const ADDED: &[u8] = b"t/a";
 pub(super) const BUNDLE: &[u8] = b"t/b";
 pub(super) const KEEPER: &[u8] = b"t/k";
 pub(super) const DELETED_FILES: &[u8] = b"t/d";
+pub(super) const UNFINISHED_FOLDER: &[u8] = b"t/f";
 pub(super) const HIDDEN_GARBAGE: &[u8] = b"t/g";
 pub(super) const RESTRICTED_DISCARD: &[u8] = b"t/h";
 pub(super) const DEEPENED: &[u8] = b"t/u";

@@ -1,5 +1,6 @@
 pub(crate) mod claims;
 mod direct_pins;
+mod unfinished_folders;
 
 use super::transfer::records_in;
 use super::*;

@@ -5,9 +5,9 @@
 //! run out first, the last one is repeated.
 
 use super::{
-    deleted_files, direct_pins, Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms,
-    FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED,
-    REMOVED, ROOT,
+    deleted_files, direct_pins, unfinished_folders, Claim, DormantSettings, Entry, EntryId, EntrySetting,
+    EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree, Viewer,
+    LINKED, REMOVED, ROOT,
 };
 use crate::{Pin, PinMode, PinReader};
 use cid::Cid;
@@ -53,7 +53,7 @@ pub struct EntryRecord {
     beside_deleted: bool,
     /// It is a folder that [may lack files](deleted_files::may_be_missing).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    half_restored: bool,
+    pub half_restored: bool,
     /// Where it was before it was moved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<FormerPlace>,
@@ -247,6 +247,7 @@ impl Tree {
         });
         let tree = self.clone();
         let has_deleted_files = deleted_files::are_in_any_pin(self) != Ok(false)
+            || unfinished_folders::exist(self) != Ok(false)
             || !self.restores().is_ok_and(|all| all.is_empty());
         let mut partly_hidden = HashMap::new();
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);

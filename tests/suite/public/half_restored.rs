@@ -1,7 +1,7 @@
 //! A folder that a restore has left with its CID, but without all of its files.
 
 use super::gateway::home;
-use super::restoring::{back_up, restore_up_to, status};
+use super::restoring::{back_up, catch_up, restore_up_to, status};
 use crate::support::cluster::Cluster;
 use crate::support::files::becomes;
 use crate::support::mirrors::parts_on;
@@ -10,12 +10,19 @@ use serde_json::json;
 const FILES: [(&str, &str); 4] = [("a", "one"), ("in/b", "two"), ("in/c", "three"), ("in/z", "four")];
 
 fn half_restored() -> Cluster {
+    half_restored_after("")
+}
+
+/// `keeping` runs before the folder is deleted. If it makes the folder's pin stay, the restore takes no claim on that.
+fn half_restored_after(keeping: &str) -> Cluster {
     let mut cluster = home(&json!({}));
     cluster.peers[0].split_batches();
     let board = &cluster.peers[0];
     let (folder, backup) = (board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]), back_up(&cluster));
-    board.runs("rm trip; removed --empty");
-    becomes(false, || board.request("GET", &format!("/allocations/{folder}")).expect("an answer").0 == 200);
+    board.runs(&format!("{keeping}; rm trip; removed --empty"));
+    becomes(!keeping.is_empty(), || {
+        board.request("GET", &format!("/allocations/{folder}")).expect("an answer").0 == 200
+    });
     restore_up_to(board, &backup, "trip/in");
     assert!(!board.ctl(&["ls", "trip/in/z"]).status.success());
     cluster
@@ -24,8 +31,13 @@ fn half_restored() -> Cluster {
 #[test]
 #[ignore = "slow: CPU time"]
 fn an_upload_of_the_whole_folder_is_no_repetition() {
-    for (flag, place) in [("-Q", "trip (2)"), ("--replace=trip", "trip"), ("--merge", "trip")] {
-        let cluster = half_restored();
+    for (keeping, flag, place) in [
+        ("", "-Q", "trip (2)"),
+        ("", "--replace=trip", "trip"),
+        ("", "--merge", "trip"),
+        ("cp trip copy", "--replace=trip", "trip"),
+    ] {
+        let cluster = half_restored_after(keeping);
         let board = &cluster.peers[0];
         board.does(&["add", "-r", flag, &cluster.local("trip", &[])]);
         board.runs("restore --discard; ipfs gc");
@@ -66,4 +78,53 @@ fn its_pruned_pin_lacks_what_a_subfolder_lacks() {
     board.runs("public --all; restore --discard");
     becomes(200, || status(board, &present));
     assert_eq!(status(board, &missing), 404);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn it_does_not_publish_a_private_copy_that_has_kept_its_pin() {
+    let cluster = half_restored_after("mkdir own; access own --others none; cp trip own");
+    let board = &cluster.peers[0];
+    let missing = board.add_bytes("file", "four", &["--no-pin"]);
+    for ending in ["public --all", "restore --discard"] {
+        board.runs(ending);
+        catch_up(board, &ending.replace(' ', ""));
+        assert_eq!(status(board, &missing), 404, "{ending}");
+    }
+    board.does(&["restore", &cluster.local("backup", &[])]);
+    becomes(200, || status(board, &missing));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_that_returns_to_removed_without_a_file_loses_its_cid() {
+    let cluster = home(&json!({}));
+    let board = &cluster.peers[0];
+    board.add_user("ann", &[]);
+    let folder = board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]);
+    let moved = board.does(&["ls", "--cid", "trip/in/z"]);
+    board.does(&["rm", "trip"]);
+    let backup = back_up(&cluster);
+    board.runs("public --all; removed --restore trip; mv trip/in/z ann; rm trip; removed --empty");
+    becomes(404, || board.request("GET", &format!("/allocations/{folder}")).unwrap().0);
+    board.runs(&format!("restore {backup}; removed --restore trip"));
+    assert_ne!(board.does(&["ls", "--cid", "trip"]), folder);
+    let present = board.does(&["ls", "--cid", "trip/a"]);
+    becomes(200, || status(board, &present));
+    assert_eq!(status(board, &moved), 404);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_repeated_restore_reads_no_folder_that_it_has_finished() {
+    let (first, mut second) = (Cluster::of(1), Cluster::of(1));
+    let (board, list) = (&first.peers[0], first.local("list", &[]));
+    let folder = board.does(&["add", "-Qr", &first.local("trip", &FILES)]);
+    board.does(&["backup", &list]);
+    second.peers[0].split_batches();
+    let board = &second.peers[0];
+    restore_up_to(board, &list, "trip/in");
+    board.ctl(&["restore", &list]);
+    // No board has its blocks.
+    assert_eq!(board.does(&["ls", "--cid", "trip"]), folder);
 }

@@ -151,11 +151,15 @@ fn try_sequence(mut dice: Dice) -> u64 {
     let (folder, backup) = (board.does(&["add", "-Qr", &cluster.local("trip", &files)]), back_up(&cluster));
     let private_cids = PRIVATE.map(|name| board.does(&["ls", "--cid", &format!("trip/{name}")]));
     board.does(&["public", *dice.pick(&["--all", "--all", "--marked"])]);
+    // A private copy keeps the pin, so that the restore takes no claim on it.
+    let has_copy = dice.one_in(3);
+    board.runs(if has_copy { "cp trip ann" } else { "" });
     board.runs("mv trip/z ann; mv trip/in/y ann; rm trip; removed --empty");
-    becomes(404, || board.request("GET", &format!("/allocations/{folder}")).expect("an answer").0);
+    let is_pinned = || board.request("GET", &format!("/allocations/{folder}")).expect("an answer").0 == 200;
+    becomes(true, || has_copy || !is_pinned());
     let first = *dice.pick(&["trip", "trip/a", "trip/in", "trip/in/c"]);
     restore_up_to(board, &backup, first);
-    eprintln!("the first restore has stopped after {first}");
+    eprintln!("the first restore has stopped after {first}; private copy: {has_copy}");
     let mut sequence = Sequence {
         cluster: &cluster,
         board,

@@ -25,7 +25,7 @@ pub(super) fn restore_up_to(board: &Peer, backup: &str, path: &str) {
 }
 
 /// Waits until the board serves a file that is newer than all earlier changes.
-fn catch_up(board: &Peer, name: &str) {
+pub(super) fn catch_up(board: &Peer, name: &str) {
     let newest = board.put(name, name);
     becomes(200, || status(board, &newest));
 }

@@ -127,10 +127,10 @@ fn otherwise_it_is_private_unless_an_admin_decides_or_it_has_one_block() {
 #[test]
 fn a_recursive_pin_of_common_content_is_an_ordinary_one() {
     for (version, steps, mark) in [
-        (version::CONFIRMED_DEPTH, "common, ask for all, delete", None),
-        (version::CONFIRMED_DEPTH, "common, move to private, ask for all, delete", Some(false)),
-        (version::CONFIRMED_DEPTH, "stage, ask for all, move to private", Some(false)),
-        (version::CONFIRMED_DEPTH, "restore, ask for all, release", Some(false)),
+        (version::UNFINISHED_FOLDERS, "common, ask for all, delete", None),
+        (version::UNFINISHED_FOLDERS, "common, move to private, ask for all, delete", Some(false)),
+        (version::UNFINISHED_FOLDERS, "stage, ask for all, move to private", Some(false)),
+        (version::UNFINISHED_FOLDERS, "restore, ask for all, release", Some(false)),
         (version::DEEPENED_PINS, "common, ask for all, delete", Some(false)),
     ] {
         let world = after(version, steps);

@@ -1,0 +1,39 @@
+//! When a folder that a restore has created counts as unfinished.
+
+use super::*;
+use crate::tree::{deleted_files, unfinished_folders};
+use crate::{version, RaiseVersion};
+
+fn with_unfinished_folder() -> World {
+    let mut world = World::new();
+    world.command(Command::Version(RaiseVersion(version::UNFINISHED_FOLDERS))).expect("accepted");
+    let pin = StoredCid(cid("trip"));
+    let entry = Entry {
+        content: Some(ContentRef { cid: pin, dag_size: 100 }),
+        keeper: Some(pin),
+        ..Entry::new(20, "trip", EntryKind::Folder(Folder::default()), 3)
+    };
+    world.apply([keep("trip"), Op::put(ROOT, entry, true).expect("a name"), Op::Unfinished(20, true)]);
+    world
+}
+
+fn may_lack_files(world: &World) -> [bool; 2] {
+    [deleted_files::may_be_missing(&world.tree, &cid("trip")), unfinished_folders::exist(&world.tree)]
+        .map(|found| found.expect("readable"))
+}
+
+#[test]
+fn a_folder_is_unfinished_until_it_is_filled_changed_or_deleted() {
+    let endings: [fn(&mut World); 3] = [
+        |world| world.apply([Op::Unfinished(20, false)]),
+        |world| world.apply([Op::Set(20, EntrySetting::Form(FolderForm::default()))]),
+        |world| world.delete(20),
+    ];
+    for ending in endings {
+        let mut world = with_unfinished_folder();
+        world.apply([Op::moving(&world.node(20), ROOT, name("moved"))]);
+        assert_eq!(may_lack_files(&world), [true; 2]);
+        ending(&mut world);
+        assert_eq!(may_lack_files(&world), [false; 2]);
+    }
+}
