@@ -141,12 +141,13 @@ impl MirrorService {
     }
 }
 
-/// The CID of a half-restored folder would offer files that the folder lacks.
-async fn without_outdated_cid(files: &Files, mut node: Node) -> Result<Node> {
-    if files.is_half_restored(&node).await? {
+/// The CID of a half-restored folder would offer files that the folder lacks. A folder that cannot be compared with its
+/// blocks is offered by its entries too.
+async fn without_outdated_cid(files: &Files, mut node: Node) -> Node {
+    if files.is_half_restored(&node).await != Ok(false) {
         node.entry.content = None;
     }
-    Ok(node)
+    node
 }
 
 #[boxed]
@@ -174,13 +175,13 @@ async fn write_index(
         IndexEntry::of(depth, *node.entry, has_identities.then_some(identity))
     };
     let files = &service.files.view(Principal::board());
-    writer.push(&described(0, without_outdated_cid(files, path.node).await?), sink).await?;
+    writer.push(&described(0, without_outdated_cid(files, path.node).await), sink).await?;
     let mut below = runtime::unblocked(snapshot.walk(folder));
     // The depth of a stale entry that was left out, whose contents must be left out too.
     let mut stale_depth = usize::MAX;
     loop {
         let (next, node) = match below.try_next().await? {
-            Some((path, node)) => (Some(path), Some(without_outdated_cid(files, node).await?)),
+            Some((path, node)) => (Some(path), Some(without_outdated_cid(files, node).await)),
             None => (None, None),
         };
         let mut own = next.as_ref().zip(node).map(|(path, node)| described(path.split('/').count(), node));

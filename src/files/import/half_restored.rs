@@ -7,6 +7,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs;
+use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{
     deleted_files, EntrySetting, Lookup as _, Node, Op, OpBatch, RestoreLookup as _, REMOVED, ROOT,
 };
@@ -66,14 +67,14 @@ impl Files {
 
     #[boxed]
     async fn lacks_any_entry(&self, top: &Node) -> Result<bool> {
-        // The CID covers the folders that the viewer cannot see, too.
-        let mut is_lacking = self.lacks_entry(top).await?;
-        let mut below = runtime::unblocked(self.tree.walk(top.id));
-        while !is_lacking {
-            let Some((_, node)) = below.try_next().await? else { break };
-            is_lacking = self.lacks_entry(&node).await?;
+        // The CID also covers the folders that the viewer cannot see.
+        let mut nodes = self.service.view(Principal::board()).with_descendants(top);
+        while let Some(node) = nodes.try_next().await? {
+            if self.lacks_entry(&node).await? {
+                return Ok(true);
+            }
         }
-        Ok(is_lacking)
+        Ok(false)
     }
 
     async fn lacks_entry(&self, folder: &Node) -> Result<bool> {

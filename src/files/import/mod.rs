@@ -354,6 +354,9 @@ impl TreeMerge {
         if let Some(twin) = twin {
             if !level.is_removed {
                 level.path = joined(&self.level().path, &twin.name);
+            } else if twin.folder != self.present_id(saved.record.folder) {
+                // In Removed, an entry is found by its id, wherever it is.
+                self.note_gap(&entry.name).await?;
             }
             if twin.id != entry.id && entry.is_folder() && elsewhere.is_none() {
                 self.folders.insert(entry.id, twin.id);

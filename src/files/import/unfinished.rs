@@ -10,8 +10,8 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, Error, Result};
 use pinfold_state::roster::Token;
 use pinfold_state::tree::{
-    deleted_files, EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId, RestoreLookup as _,
-    RestoreStep, StoredCid, Tree, Viewer, MAX_HIDDEN,
+    deleted_files, unfinished_folders, EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId,
+    RestoreLookup as _, RestoreStep, StoredCid, Tree, Viewer, MAX_HIDDEN,
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
@@ -135,7 +135,7 @@ impl Files {
         freed: &mut (dyn FnMut(StoredCid) + Send),
     ) -> Result<()> {
         self.principal.check_admin("end a restore")?;
-        let (mut after, mut batch, mut has_released) = (None, OpBatch::default(), false);
+        let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();
             let page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
@@ -153,7 +153,7 @@ impl Files {
                     }
                     self.push(&mut batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await?;
                 }
-                has_released = true;
+                needs_review = true;
                 // What has not come back may be private by now, so the pin is not shared before its review.
                 let noting = match (is_partial, is_complete) {
                     (false, _) => None,
@@ -164,7 +164,15 @@ impl Files {
                 self.push(&mut batch, noting.into_iter().chain([release]).collect()).await?;
             }
         }
-        batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(has_released.then_some(Op::Review)));
+        // A restore takes no claim on a pin that other entries keep. Only another restore could still fill its folders.
+        let gives_up = !is_complete || self.tree.restores()?.iter().all(|(other, _)| *other == id);
+        for pin in unfinished_folders::pins(&self.tree)?.into_iter().filter(|_| gives_up) {
+            if self.tree.restore_claim(&pin)?.is_none() {
+                self.push(&mut batch, vec![Op::MissingFiles(StoredCid(pin))]).await?;
+                needs_review = true;
+            }
+        }
+        batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
         self.commit(batch.take()).await
     }
 

@@ -9,7 +9,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
     deleted_files, is_common, Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors,
-    RestoreLookup as _, StoredCid, Viewer, DISCARDED, REMOVED, ROOT, STAGED,
+    StoredCid, Viewer, DISCARDED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};
 use std::collections::HashMap;
@@ -162,10 +162,9 @@ impl Files {
         let users = self.users_of(pin.cid)?;
         let is_own = pin.is_only_filed();
         let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > crate::now();
-        // More of its entries may be on their way.
         let may_change = users.has_parts
             && is_own
-            && self.tree.restore_claim(&pin.cid)?.is_none()
+            && !deleted_files::awaits_entries(&self.tree, &pin.cid)?
             && !links(&*self.tree.0)?.iter().any(is_open);
         let requested =
             users.wanted_copies.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);

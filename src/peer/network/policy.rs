@@ -85,7 +85,9 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         }
         let is_in_use = node_path.area() == ROOT || is_in_open_link(&node_path, tree)?;
         is_used |= is_in_use;
-        is_used_whole |= is_in_use && node_path.node.cid() == Some(pin.cid);
+        is_used_whole |= is_in_use
+            && node_path.node.cid() == Some(pin.cid)
+            && !unfinished_folders::contains(tree, &node_path.node)?;
         if node_path.remnant().is_some() {
             return Ok(false);
         }
@@ -99,10 +101,10 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let is_shared = if has_private {
         is_whole_in_common_folder(pin, tree, &mirroring)?
     } else {
-        is_used_whole || is_used && !has_removed && !deleted_files::are_in(tree, &pin.cid)?
+        is_used_whole || is_used && !has_removed && !deleted_files::may_be_in(tree, &pin.cid)?
     };
     // A folder that is being restored has its CID before it is known which of its files come back.
-    Ok(is_shared && !deleted_files::may_be_missing(tree, &pin.cid)?)
+    Ok(is_shared && !deleted_files::may_be_missing_anywhere(tree, &pin.cid)?)
 }
 
 /// A link that has ended with its user is discarded only later, and a restore can bring one back without its token.
@@ -129,7 +131,8 @@ fn is_whole_in_common_folder(pin: &Pin, tree: &Tree, mirroring: &Mirroring) -> R
     let is_common = |path: &NodePath| path.shows_to_everybody(&pin.cid) && !mirroring.covers(path);
     let added = tree.added_index(&pin.cid)?.into_iter().map(|(id, _)| id);
     for id in added.chain(tree.users(&pin.cid, None, Command::MAX_BATCH)?) {
-        if tree.path_to(id)?.as_ref().is_some_and(is_common) {
+        let Some(path) = tree.path_to(id)?.filter(is_common) else { continue };
+        if !unfinished_folders::contains(tree, &path.node)? {
             return Ok(true);
         }
     }
@@ -162,7 +165,7 @@ pub fn has_private_files(tree: &Tree) -> Result<bool> {
     if tree.area(REMOVED)?.files() > 0
         || deleted_files::are_in_any_pin(tree)?
         || !tree.restores()?.is_empty()
-        || unfinished_folders::exist(tree)?
+        || !unfinished_folders::pins(tree)?.is_empty()
         || !tree.mirroring()?.mirrors.is_empty()
     {
         return Ok(true);

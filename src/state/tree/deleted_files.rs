@@ -21,16 +21,23 @@ pub fn are_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
 
 /// The same, or a restore keeps the pin, whose files may not all come back.
 pub fn may_be_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(are_in(state, pin)? || is_being_restored(state, pin)?)
+    Ok(are_in(state, pin)? || state.restore_claim(pin)?.is_some() || unfinished_folders::any_in(state, pin)?)
 }
 
 /// Whether even a folder with its original CID may lack files of the pin, because a restore has not finished there.
 pub fn may_be_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(is_noted_as_missing(state, pin)? || is_being_restored(state, pin)?)
+    Ok(may_be_missing_anywhere(state, pin)? || unfinished_folders::any_in(state, pin)?)
 }
 
-fn is_being_restored(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(state.restore_claim(pin)?.is_some() || unfinished_folders::any_in(state, pin)?)
+/// The same for the folders that are not recorded as [unfinished](unfinished_folders).
+pub fn may_be_missing_anywhere(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(is_noted_as_missing(state, pin)? || state.restore_claim(pin)?.is_some())
+}
+
+/// Whether more entries of a pin may be on their way, so that it must stay as it is.
+pub fn awaits_entries(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(state.restore_claim(pin)?.is_some()
+        || unfinished_folders::any_in(state, pin)? && !is_noted_as_missing(state, pin)?)
 }
 
 fn is_noted_as_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {

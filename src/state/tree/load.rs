@@ -1,10 +1,12 @@
 //! Builds the tree of an export in a state that has its pins and no tree yet, for `state import`.
 
 use super::transfer::EntryRecord;
-use super::{EntryId, EntrySetting, FormerPlace, Lookup as _, Op, OpBatch, Tree, REMOVED, ROOT};
+use super::{EntryId, EntrySetting, FormerPlace, Lookup as _, Op, OpBatch, StoredCid, Tree, REMOVED, ROOT};
+use crate::Command;
+use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 pub struct TreeLoader {
     tree: Tree,
@@ -14,12 +16,14 @@ pub struct TreeLoader {
     ids: HashSet<EntryId>,
     names: HashSet<(EntryId, Vec<u8>)>,
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
+    /// For each pin of a folder, whether an entry has all of its content.
+    folder_pins: BTreeMap<Cid, bool>,
 }
 
 impl TreeLoader {
     pub fn new(tree: Tree) -> TreeLoader {
-        let (batch, ids, names, moves) = Default::default();
-        TreeLoader { tree, batch, folders: [ROOT, REMOVED].into(), ids, names, moves }
+        let (batch, ids, names, moves, folder_pins) = Default::default();
+        TreeLoader { tree, batch, folders: [ROOT, REMOVED].into(), ids, names, moves, folder_pins }
     }
 
     /// Adds one record. If this returns a batch, the caller must apply it before the next call.
@@ -32,7 +36,11 @@ impl TreeLoader {
             && self.reserve(&record)?
         {
             self.folders.extend(record.entry.is_folder().then_some(id));
-            Op::put(folder, record.entry.clone(), true)?
+            let entry = &record.entry;
+            if let Some(keeper) = entry.keeper.filter(|_| entry.is_folder() || entry.is_bundled()) {
+                *self.folder_pins.entry(keeper.0).or_default() |= !entry.is_bundled();
+            }
+            Op::put(folder, entry.clone(), true)?
         } else {
             return Ok(None);
         };
@@ -58,6 +66,10 @@ impl TreeLoader {
 
     /// The operations of the remaining commands, of which there is at least one.
     pub fn finish(mut self) -> impl Iterator<Item = Vec<Op>> {
-        [self.batch.take()].into_iter().chain(super::noting_moves(self.moves))
+        // A list lacks the entries that its reader could not see, although such a pin may have their files.
+        let partial = self.folder_pins.into_iter().filter(|(_, is_whole)| !is_whole);
+        let noting = Vec::from_iter(partial.map(|(pin, _)| Op::DeletedFiles(StoredCid(pin))));
+        let noting = Vec::from_iter(noting.chunks(Command::MAX_BATCH).map(<[Op]>::to_vec));
+        [self.batch.take()].into_iter().chain(noting).chain(super::noting_moves(self.moves))
     }
 }

@@ -10,12 +10,10 @@ use super::{
     LINKED, REMOVED, ROOT,
 };
 use crate::{Pin, PinMode, PinReader};
-use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{json, PinJson};
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
 use std::io::{self, BufRead, Read as _};
 
 /// A line takes no further record once it has this many bytes.
@@ -222,13 +220,6 @@ impl Tree {
         Ok(is_shown || sees_some && sees_all)
     }
 
-    fn hides_files_of(&self, pin: &Cid, viewer: &Viewer) -> Result<bool> {
-        self.any_user(pin, |path| {
-            let is_placed = [ROOT, REMOVED].contains(&path.area()) && path.remnant().is_none();
-            Ok(is_placed && !viewer.sees(self.access(&path)?.as_ref()))
-        })
-    }
-
     pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<EntryRecord>> {
         let (tree, pins) = (self.clone(), PinReader::new(self.0.clone()));
         let reader = viewer.clone();
@@ -247,9 +238,8 @@ impl Tree {
         });
         let tree = self.clone();
         let has_deleted_files = deleted_files::are_in_any_pin(self) != Ok(false)
-            || unfinished_folders::exist(self) != Ok(false)
+            || !unfinished_folders::pins(self).is_ok_and(|pins| pins.is_empty())
             || !self.restores().is_ok_and(|all| all.is_empty());
-        let mut partly_hidden = HashMap::new();
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
@@ -300,17 +290,11 @@ impl Tree {
                 }
                 moves.extend(is_shown.then_some(former));
             }
-            // To whoever imports this, the files that the reader may not see are deleted ones.
-            let beside_deleted = match entry.keeper.filter(|_| entry.is_folder() || entry.is_bundled()) {
-                Some(StoredCid(pin)) if has_deleted_files && deleted_files::may_be_in(&tree, &pin)? => true,
-                Some(StoredCid(pin)) if reader != Viewer::Board => match partly_hidden.get(&pin) {
-                    Some(known) => *known,
-                    None => *partly_hidden.entry(pin).or_insert(tree.hides_files_of(&pin, &reader)?),
-                },
-                _ => false,
-            };
             Ok(EntryRecord {
-                beside_deleted,
+                beside_deleted: entry
+                    .keeper
+                    .filter(|_| has_deleted_files && (entry.is_folder() || entry.is_bundled()))
+                    .map_or(Ok(false), |pin| deleted_files::may_be_in(&tree, &pin.0))?,
                 half_restored: entry
                     .keeper
                     .filter(|_| has_deleted_files && entry.is_folder())

@@ -7,6 +7,7 @@ use super::{rows, EntryId, Lookup, Node, RestoreLookup as _};
 use crate::{Command, Event};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
+use std::collections::BTreeSet;
 
 fn prefix(keeper: &Cid) -> Vec<u8> {
     [rows::UNFINISHED_FOLDER, &keeper.to_bytes()].concat()
@@ -35,26 +36,27 @@ fn folders_under(state: &impl Lookup, prefix: &[u8]) -> Result<Vec<EntryId>> {
     }
 }
 
-/// A folder that has changed since keeps its row, but no longer passes for whole.
-fn any_under(state: &impl Lookup, prefix: &[u8]) -> Result<bool> {
+/// The pins of these folders. A folder that has changed or was unpinned keeps its row, but does not count.
+fn pins_under(state: &impl Lookup, prefix: &[u8]) -> Result<BTreeSet<Cid>> {
+    let mut pins = BTreeSet::new();
     for id in folders_under(state, prefix)? {
-        if state.node(id)?.is_some_and(|folder| folder.content.is_some()) {
-            return Ok(true);
-        }
+        let folder = state.node(id)?.filter(|folder| folder.content.is_some());
+        pins.extend(folder.and_then(|folder| folder.keeper).map(|keeper| keeper.0));
     }
-    Ok(false)
+    Ok(pins)
 }
 
 pub fn contains(state: &impl Lookup, folder: &Node) -> Result<bool> {
     folder.keeper.map_or(Ok(false), |keeper| Ok(state.row(&key(&keeper.0, folder.id))?.is_some()))
 }
 
-pub fn exist(state: &impl Lookup) -> Result<bool> {
-    any_under(state, rows::UNFINISHED_FOLDER)
+/// The pins that keep unfinished folders.
+pub fn pins(state: &impl Lookup) -> Result<BTreeSet<Cid>> {
+    pins_under(state, rows::UNFINISHED_FOLDER)
 }
 
 pub(super) fn any_in(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    any_under(state, &prefix(pin))
+    Ok(!pins_under(state, &prefix(pin))?.is_empty())
 }
 
 impl TreeEditor<'_> {
@@ -72,10 +74,13 @@ impl TreeEditor<'_> {
         folder.keeper.map_or(Ok(()), |keeper| self.txn.replace(key(&keeper.0, folder.id), None))
     }
 
-    /// Call this when the leader has found that a pin's folders lack nothing.
+    /// Call this when the leader has found that a pin's folders lack nothing. It has not seen the unpinned ones.
     pub(super) fn finish_folders_of(&mut self, pin: &Cid) -> Result<()> {
-        folders_under(&*self.txn, &prefix(pin))?
-            .into_iter()
-            .try_for_each(|id| self.txn.replace(key(pin, id), None))
+        for id in folders_under(&*self.txn, &prefix(pin))? {
+            if self.txn.node(id)?.is_none_or(|folder| folder.keeper.is_some()) {
+                self.txn.replace(key(pin, id), None)?;
+            }
+        }
+        Ok(())
     }
 }

@@ -86,9 +86,12 @@ fn it_does_not_publish_a_private_copy_that_has_kept_its_pin() {
     let cluster = half_restored_after("mkdir own; access own --others none; cp trip own");
     let board = &cluster.peers[0];
     let missing = board.add_bytes("file", "four", &["--no-pin"]);
-    for ending in ["public --all", "restore --discard"] {
-        board.runs(ending);
-        catch_up(board, &ending.replace(' ', ""));
+    let folder = board.does(&["ls", "--cid", "own/trip"]);
+    let endings = ["public --all", "pin rm CID", "removed --restore trip", "restore --discard"];
+    for (number, ending) in endings.into_iter().enumerate() {
+        board.runs(&ending.replace("CID", &folder));
+        board.wait_rounds("tree-update", 2);
+        catch_up(board, &format!("later{number}"));
         assert_eq!(status(board, &missing), 404, "{ending}");
     }
     board.does(&["restore", &cluster.local("backup", &[])]);
@@ -98,20 +101,22 @@ fn it_does_not_publish_a_private_copy_that_has_kept_its_pin() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_folder_that_returns_to_removed_without_a_file_loses_its_cid() {
-    let cluster = home(&json!({}));
-    let board = &cluster.peers[0];
-    board.add_user("ann", &[]);
-    let folder = board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]);
-    let moved = board.does(&["ls", "--cid", "trip/in/z"]);
-    board.does(&["rm", "trip"]);
-    let backup = back_up(&cluster);
-    board.runs("public --all; removed --restore trip; mv trip/in/z ann; rm trip; removed --empty");
-    becomes(404, || board.request("GET", &format!("/allocations/{folder}")).unwrap().0);
-    board.runs(&format!("restore {backup}; removed --restore trip"));
-    assert_ne!(board.does(&["ls", "--cid", "trip"]), folder);
-    let present = board.does(&["ls", "--cid", "trip/a"]);
-    becomes(200, || status(board, &present));
-    assert_eq!(status(board, &moved), 404);
+    for meanwhile in ["", "rm ann/z"] {
+        let cluster = home(&json!({}));
+        let board = &cluster.peers[0];
+        board.add_user("ann", &[]);
+        let folder = board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]);
+        let moved = board.does(&["ls", "--cid", "trip/in/z"]);
+        board.does(&["rm", "trip"]);
+        let backup = back_up(&cluster);
+        board.runs("public --all; removed --restore trip; mv trip/in/z ann; rm trip; removed --empty");
+        becomes(404, || board.request("GET", &format!("/allocations/{folder}")).unwrap().0);
+        board.runs(&format!("{meanwhile}; restore {backup}; removed --restore trip"));
+        assert_ne!(board.does(&["ls", "--cid", "trip"]), folder);
+        let present = board.does(&["ls", "--cid", "trip/a"]);
+        becomes(200, || status(board, &present));
+        assert_eq!(status(board, &moved), 404, "{meanwhile}");
+    }
 }
 
 #[test]
@@ -127,4 +132,33 @@ fn a_repeated_restore_reads_no_folder_that_it_has_finished() {
     board.ctl(&["restore", &list]);
     // No board has its blocks.
     assert_eq!(board.does(&["ls", "--cid", "trip"]), folder);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_whole_copy_stays_public_and_no_review_keeps_the_restore_from_continuing() {
+    let cluster = half_restored_after("cp trip copy; cp trip spare");
+    let board = &cluster.peers[0];
+    let (folder, missing) = (board.does(&["ls", "--cid", "copy"]), board.does(&["ls", "--cid", "copy/in/z"]));
+    board.runs("public --all; rm spare; removed --empty");
+    board.wait_rounds("tree-update", 2);
+    becomes(200, || status(board, &missing));
+    board.does(&["restore", &cluster.local("backup", &[])]);
+    // Only an added folder that still has its CID can be unpinned.
+    board.does(&["pin", "rm", &folder]);
+    assert_eq!(board.names(""), ["copy"]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn another_restore_does_not_make_it_whole() {
+    let cluster = half_restored();
+    let (board, meanwhile) = (&cluster.peers[0], cluster.local("meanwhile", &[]));
+    let [present, missing] = ["one", "four"].map(|content| board.add_bytes("file", content, &["--no-pin"]));
+    board.runs(&format!("public --all; backup --content {meanwhile}; restore {meanwhile}"));
+    catch_up(board, "later");
+    assert_eq!(status(board, &missing), 404);
+    board.runs("restore --discard");
+    becomes(200, || status(board, &present));
+    assert_eq!(status(board, &missing), 404);
 }

@@ -179,7 +179,6 @@ fn a_half_restored_folder_shares_no_file_that_has_not_come_back() {
         "public trip; restore BACKUP",
         "mv trip moved; restore BACKUP; rm trip; mv moved trip",
         "rm trip; restore --discard",
-        "backup --content MEANWHILE; restore MEANWHILE",
         "backup --content MEANWHILE; restore --discard; rm trip; removed --empty; restore MEANWHILE",
     ] {
         let mut home = home(&json!({}));
@@ -225,13 +224,19 @@ fn a_folder_is_shared_after_a_restore_although_its_copy_has_lost_a_file() {
 }
 
 #[test]
-fn a_list_says_that_a_pin_has_files_that_its_reader_may_not_see() {
-    let home = crate::support::logins::opened();
-    let board = &home.peers[0];
+fn an_imported_state_knows_that_a_pin_may_have_files_which_its_list_lacks() {
+    let mut home = crate::support::logins::opened();
+    let (trip, list) = (home.local("trip", &[("a", "one"), ("z", "two")]), home.path("list"));
+    let board = &mut home.peers[0];
     let [_, admin] = ["ann", "bea"].map(|name| board.add_user(name, &[]));
-    let folder = board.does(&["add", "-Q", "--no-pin", &home.local("trip", &[("a", "one"), ("z", "two")])]);
-    // The plain pin keeps the folder's pin from being split.
-    board.runs(&format!("pin add {folder}; add {}; mv trip/z ann", home.local("trip", &[])));
-    let lists = [board.request("GET", "/backup").unwrap().1, admin.ask(board, "GET /backup", "").1];
-    assert_eq!(lists.map(|list| list.contains("beside_deleted")), [false, true]);
+    let folder = board.does(&["add", "-Q", "--no-pin", &trip]);
+    // The plain pin keeps the folder's pin from being split or pruned.
+    board.runs(&format!("pin add {folder}; add {trip}; mv trip/z ann"));
+    let snapshot = admin.ask(board, "GET /backup", "").1;
+    let export = String::from_iter(snapshot.lines().filter(|line| line.contains(r#""allocations""#)));
+    assert!(!export.contains("beside_deleted"));
+    std::fs::write(&list, export).unwrap();
+    board.stop();
+    board.does(&["state", "import", "-f", list.to_str().unwrap()]);
+    assert!(board.does(&["state", "export"]).contains("beside_deleted"));
 }

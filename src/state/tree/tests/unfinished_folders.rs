@@ -18,8 +18,11 @@ fn with_unfinished_folder() -> World {
 }
 
 fn may_lack_files(world: &World) -> [bool; 2] {
-    [deleted_files::may_be_missing(&world.tree, &cid("trip")), unfinished_folders::exist(&world.tree)]
-        .map(|found| found.expect("readable"))
+    [
+        deleted_files::may_be_missing(&world.tree, &cid("trip")),
+        unfinished_folders::pins(&world.tree).map(|pins| !pins.is_empty()),
+    ]
+    .map(|found| found.expect("readable"))
 }
 
 #[test]
@@ -36,4 +39,12 @@ fn a_folder_is_unfinished_until_it_is_filled_changed_or_deleted() {
         ending(&mut world);
         assert_eq!(may_lack_files(&world), [false; 2]);
     }
+}
+
+#[test]
+fn its_pin_stays_as_it_is_until_the_restore_is_given_up() {
+    let mut world = with_unfinished_folder();
+    assert_eq!(deleted_files::awaits_entries(&world.tree, &cid("trip")), Ok(true));
+    world.apply([Op::MissingFiles(StoredCid(cid("trip")))]);
+    assert_eq!(deleted_files::awaits_entries(&world.tree, &cid("trip")), Ok(false));
 }
