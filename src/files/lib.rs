@@ -379,6 +379,16 @@ impl Files {
     /// separately, so that one cannot block the others. `sizes` holds each item's number of operations.
     /// Returns each item's error, if any.
     async fn commit_each(&self, ops: Vec<Op>, sizes: Vec<usize>) -> Result<Vec<Option<Error>>> {
+        self.commit_each_or(ops, sizes, &|_| Ok(None)).await
+    }
+
+    /// The same, but `instead` may return an operation to commit in place of the rejected item with that index.
+    async fn commit_each_or(
+        &self,
+        ops: Vec<Op>,
+        sizes: Vec<usize>,
+        instead: &(dyn Fn(usize) -> Result<Option<Op>> + Sync),
+    ) -> Result<Vec<Option<Error>>> {
         // The files of a folder all claim the same pin.
         let mut claimed = HashSet::new();
         let is_needed = |op: &&Op| !matches!(op, Op::Keep(pin) if !claimed.insert(pin.clone()));
@@ -388,8 +398,12 @@ impl Files {
         }
         let mut ops = ops.into_iter();
         let mut refusals = Vec::new();
-        for size in sizes {
-            refusals.push(self.try_commit(ops.by_ref().take(size).collect()).await?);
+        for (index, size) in sizes.into_iter().enumerate() {
+            let refusal = self.try_commit(ops.by_ref().take(size).collect()).await?;
+            if refusal.is_some() {
+                self.try_commit(Vec::from_iter(instead(index)?)).await?;
+            }
+            refusals.push(refusal);
         }
         Ok(refusals)
     }

@@ -123,6 +123,8 @@ pub(super) struct Claims {
     pub(super) is_indexed: bool,
     /// Whether the plain pin is [deepened](direct_pins). That ends when it gets a mark.
     pub(super) is_deepened: bool,
+    /// Whether requests share the content of that deepened pin.
+    pub(super) is_requested: bool,
 }
 
 impl Transaction {
@@ -144,9 +146,11 @@ impl Claims {
     pub(super) fn of(txn: &Transaction, record: Pin) -> Result<Claims> {
         let is_indexed = record.replacements().next().is_some() && txn.speaks(version::REPLACEMENTS)?;
         let shares = ClaimShares::of(txn, &record)?;
+        let is_deepened = shares.has_unmarked_pin() && direct_pins::is_deepened(txn, &record.cid)?;
         // A replaced claim gives the record its label only while there is no other.
         Ok(Claims {
-            is_deepened: shares.has_unmarked_pin() && direct_pins::is_deepened(txn, &record.cid)?,
+            is_deepened,
+            is_requested: is_deepened && direct_pins::is_requested(txn, &record.cid)?,
             shares,
             was_for_files: !record.has_open_claim(),
             is_direct_later: is_indexed && record.is_direct_later() && txn.speaks(version::HIDDEN_CLAIMS)?,
@@ -176,6 +180,13 @@ impl Claims {
         // Keep the old factors for now: `store` compares them with the ones that it derives.
         ReplicationFactors(new.replication_min, new.replication_max) = self.record.factors();
         self.record = new;
+    }
+
+    /// Call this when a request makes a direct pin recursive. The pin's public mark was meant for one block.
+    pub(super) fn deepen_for_request(&mut self) {
+        let Some(pin) = self.shares.pin.as_mut().filter(|pin| pin.public != Some(false)) else { return };
+        (pin.public, self.is_deepened, self.is_requested, self.is_direct_later) = (None, true, true, false);
+        self.record.set_direct_later(false);
     }
 
     pub(super) fn unpin(&mut self) {
@@ -299,8 +310,11 @@ impl Claims {
     }
 
     fn store_deepened(&self, txn: &mut Transaction) -> Result<()> {
-        if self.is_deepened {
-            direct_pins::set_deepened(txn, &self.record.cid, self.shares.has_unmarked_pin())?;
+        let (cid, stays) = (&self.record.cid, self.shares.has_unmarked_pin());
+        if stays && self.is_requested && self.record.has_open_request() {
+            direct_pins::set_requested(txn, cid)?;
+        } else if self.is_deepened {
+            direct_pins::set_deepened(txn, cid, stays)?;
         }
         Ok(())
     }

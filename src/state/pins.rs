@@ -154,8 +154,9 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
             && txn.speaks(version::HIDDEN_CLAIMS)?
         {
             // Beside files the pin would never become direct, and a public mark would cover the replaced content.
-            let opens_more = claims.shares.files.is_some()
-                || pin.mark() == Some(true) && claims.record.mark() == Some(false);
+            let is_unpublished =
+                claims.record.mark().map_or(txn.speaks(version::REQUESTED_DEPTH)?, |public| !public);
+            let opens_more = claims.shares.files.is_some() || pin.mark() == Some(true) && is_unpublished;
             let is_direct = pin.mode == PinMode::Direct
                 && !claims.record.is_recursive_for_good()
                 && !(opens_more && pin.is_first_block_only() && txn.speaks(version::SPLIT_MARKS)?);
@@ -176,7 +177,9 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
             pin.keep_mark(claims.record.replaced_mark());
         }
         let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
-        if claim || is_shared && txn.has_claims()? {
+        // A deepened pin can outlast its requests, and a mark has to end its row.
+        let is_deepened = claims.is_deepened && txn.speaks(version::REQUESTED_DEPTH)?;
+        if claim || is_deepened || is_shared && txn.has_claims()? {
             claims.pin(pin);
             return claims.keep(txn);
         }

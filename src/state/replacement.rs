@@ -121,7 +121,11 @@ impl Pin {
 
     /// Whether it has a claim that every reader of the pin list may know of.
     pub fn has_open_claim(&self) -> bool {
-        !self.only_requested || self.requests.iter().any(|request| !request.has_flag(HIDDEN_KEY))
+        !self.only_requested || self.has_open_request()
+    }
+
+    pub(crate) fn has_open_request(&self) -> bool {
+        self.requests.iter().any(|request| !request.has_flag(HIDDEN_KEY))
     }
 
     /// As [`Pin::has_open_claim`], but the claim of a replaced entry goes by that entry's present readers.

@@ -371,7 +371,10 @@ pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
     };
     pin.check().map_err(ApplyError::Answer)?;
     if let Some(mut claims) = claims.filter(|_| has_claims) {
-        claims.record = pin;
+        let was_direct = std::mem::replace(&mut claims.record, pin).is_first_block_only();
+        if was_direct && txn.speaks(version::REQUESTED_DEPTH)? {
+            claims.deepen_for_request();
+        }
         claims.shares.requests = Some(ClaimShare::joined(claims.shares.requests, share));
         claims.add_holders(&holders);
         return Ok(Event::Pinned(Arc::new(claims.keep(txn)?)));

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 31;
+pub const SPOKEN: u16 = 32;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -133,9 +133,17 @@ pub const DEEPENED_PINS: u16 = 30;
 /// a deepened pin becomes an ordinary one when it is pinned recursively.
 pub const UNFINISHED_FOLDERS: u16 = 31;
 
+/// From this version on, a request shares [the rest of a direct pin](super::tree::direct_pins) only while it lasts, and a
+/// public direct pin never publishes replaced content.
+pub const REQUESTED_DEPTH: u16 = 32;
+
+/// From this version on, an [unfinished folder](super::tree::unfinished_folders) has a time and keeps no public mark alive,
+/// and its pin is reviewed if it is finished without its CID.
+pub const DATED_UNFINISHED_FOLDERS: u16 = REQUESTED_DEPTH;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 31] = [
+const RELEASES: [((u64, u64), u16); 32] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -167,6 +175,7 @@ const RELEASES: [((u64, u64), u16); 31] = [
     ((0, 34), SPLIT_MARKS),
     ((0, 35), DEEPENED_PINS),
     ((0, 36), UNFINISHED_FOLDERS),
+    ((0, 37), REQUESTED_DEPTH),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -329,8 +338,9 @@ mod tests {
             ("0.34.0", 29),
             ("0.35.0", 30),
             ("0.36.0", 31),
-            ("0.99.0+git", 31),
-            ("7.0.0", 31),
+            ("0.37.0", 32),
+            ("0.99.0+git", 32),
+            ("7.0.0", 32),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

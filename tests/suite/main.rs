@@ -182,6 +182,7 @@ mod public {
     mod ended_marks;
     mod faults;
     mod gateway;
+    mod half_imported;
     mod half_restored;
     mod internet;
     mod moving_in;

@@ -134,6 +134,11 @@ impl Rest {
             Ok::<_, Error>(stream::iter(records_in(&object?)?).map(saved))
         });
         let report = files.import(rules.into(), entries.try_flatten().boxed()).await?;
+        if report.is_cut_off {
+            return Err(Error::invalid(
+                "the list ends in the middle of a folder, which now lacks files: import a complete list",
+            ));
+        }
         answer(&serde_json::json!({ "restored": report.restored, "skipped": report.failed }))
     }
 }

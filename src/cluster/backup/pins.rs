@@ -31,7 +31,7 @@ use pinfold_ipfs::{car, unixfs};
 use pinfold_peer::timers::Timers;
 
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{direct_pins, RestoreId, RestoreLookup as _, StoredCid};
+use pinfold_state::tree::{RestoreId, RestoreLookup as _, StoredCid};
 use pinfold_state::{Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -408,7 +408,7 @@ async fn complete(
     }
     // The end of the restore marks what only it keeps so far.
     let tree = service.local.tree();
-    let opens_more = line.pin.is_first_block_only() && direct_pins::is_deepened(&tree, &cid)?;
+    let opens_more = line.pin.is_first_block_only() && !stored.is_first_block_only();
     if line.may_mark && !opens_more && !tree.is_only_restored(&stored)? {
         files.mark_pin(cid, true).await?;
     }

@@ -14,8 +14,8 @@ use pinfold_ipfs::PinTask;
 use pinfold_peer::network::policy::{has_private_files, PublishingPolicy};
 use pinfold_public::{PublicNode, PublicRoot, ReviewProgress};
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{EntryId, Lookup as _, RestoreLookup as _, Viewer, ROOT};
-use pinfold_state::{Event, PinMode, PinReader};
+use pinfold_state::tree::{direct_pins, EntryId, Lookup as _, RestoreLookup as _, Tree, Viewer, ROOT};
+use pinfold_state::{Event, Pin, PinMode, PinReader};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -97,6 +97,10 @@ impl Worker for Reviewer {
     }
 }
 
+fn is_private(pin: &Pin, tree: &Tree) -> bool {
+    pin.mark() == Some(false) || direct_pins::is_withheld(tree, &pin.cid) != Ok(false)
+}
+
 impl CatalogueUpdater {
     fn on_event(&self, event: &Event) {
         for marked in self.service.network.folders.lock().values_mut() {
@@ -116,6 +120,7 @@ impl CatalogueUpdater {
                     || !self.service.local.tree().restores().is_ok_and(|all| all.is_empty())
             }
             Event::Replaced => true,
+            Event::Moved(pin) => is_private(pin, &self.service.local.tree()),
             other => other.pin().is_some_and(|pin| pin.mark() == Some(false)),
         };
         if may_be_private {
@@ -199,7 +204,7 @@ impl CatalogueUpdater {
             self.service.network.scope() == PublicScope::All && has_private_files(&tree) == Ok(false);
         let mut following = Vec::new();
         for pin in &pins {
-            everything &= pin.as_ref().is_ok_and(|pin| pin.mark() != Some(false));
+            everything = everything && pin.as_ref().is_ok_and(|pin| !is_private(pin, &tree));
             following.extend(pin.ok().filter(|pin| pin.metadata.contains_key(FOLLOW_KEY)).map(|pin| pin.cid));
         }
         *self.service.network.following.lock() = following;

@@ -7,6 +7,7 @@
 //! | `claims` | the pins that keep restored entries |
 //! | `unfinished` | the restore's own claims, until the entries are back |
 //! | `half_restored` | folders whose entries have not all come back |
+//! | `loose_ends` | the pins that are settled when the merge ends |
 //! | `adoption` | a Kubo's files, which come without records |
 //! | `forecast` | the quotas in a preview |
 //! | `settings` | applying saved settings to existing entries |
@@ -20,6 +21,7 @@ mod adoption;
 mod claims;
 mod forecast;
 pub(crate) mod half_restored;
+mod loose_ends;
 mod matching;
 mod queue;
 mod report;
@@ -128,6 +130,8 @@ struct FolderLevel {
     /// Whether the folder is hidden from the report's reader.
     is_hidden: bool,
     place: MergeTarget,
+    /// What [`TreeMerge::files_read`] will be after the folder's last file.
+    files_end: u64,
     /// Files that need a numbered name. They are placed last, so that they cannot take a later record's name.
     deferred: Vec<SavedEntry>,
 }
@@ -157,6 +161,14 @@ struct Destination {
     is_ordinary: bool,
 }
 
+impl Destination {
+    /// Whether the folder may have its saved CID. One that exceeds a quota is not rebuilt, but has that CID until its
+    /// first entry arrives.
+    fn has_saved_cid(&self) -> bool {
+        self.rebuilds || self.is_unfinished
+    }
+}
+
 struct TreeMerge {
     files: Files,
     rules: TreeRules,
@@ -176,6 +188,9 @@ struct TreeMerge {
     quotas: Vec<(Op, MergeChange)>,
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
     forecast: forecast::QuotaForecast,
+    loose_ends: loose_ends::LooseEnds,
+    /// How many records of files have been read.
+    files_read: u64,
 }
 
 impl Files {
@@ -202,6 +217,8 @@ impl Files {
             quotas: Vec::new(),
             moves: Vec::new(),
             forecast: forecast::QuotaForecast::default(),
+            loose_ends: loose_ends::LooseEnds::default(),
+            files_read: 0,
         });
         while let Some(saved) = entries.try_next().await? {
             Box::pin(merge.take(saved)).await?;
@@ -217,6 +234,7 @@ impl TreeMerge {
             self.queue.hides_names = false;
             return self.restore_settings(&self.files.tree.area(ROOT)?, &saved.record, "/").await;
         }
+        self.files_read += u64::from(!saved.record.entry.is_folder());
         let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
         if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
             let name = saved.record.entry.name;
@@ -233,6 +251,7 @@ impl TreeMerge {
                 is_added: false,
                 is_hidden: false,
                 place: MergeTarget::At(Destination { id: folder, ..Destination::default() }),
+                files_end: 0,
                 deferred: Vec::new(),
             });
         }
@@ -288,6 +307,7 @@ impl TreeMerge {
         let EntryRecord { entry, claim, .. } = &saved.record;
         let is_hidden = self.hides(entry)?;
         self.queue.hides_names = is_hidden;
+        let files_read = self.files_read;
         let parent = self.level();
         let path = match &entry.origin {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
@@ -301,6 +321,7 @@ impl TreeMerge {
             is_added: parent.is_added || entry.own_pin().is_some() && *claim != Claim::Ordinary,
             is_hidden,
             place: MergeTarget::Skipped,
+            files_end: if saved.is_ancestor { 0 } else { files_read.saturating_add(entry.files()) },
             deferred: Vec::new(),
         };
         if !matches!(parent.place, MergeTarget::Skipped) {
@@ -328,8 +349,7 @@ impl TreeMerge {
         if let Some(left) =
             known.as_ref().filter(|known| twin.as_ref().is_none_or(|twin| twin.id != known.node.id))
         {
-            let noting = self.files.leaving_behind(&left.node)?;
-            self.queue.push(Vec::from_iter(noting), None).await?;
+            self.leave_behind(&left.node).await?;
         }
         let has_moved = |known: &&NodePath| {
             let is_in_place =
@@ -450,7 +470,7 @@ impl TreeMerge {
         name: Name,
         mut change: MergeChange,
     ) -> Result<Destination> {
-        let handovers = saved.record.handovers(&self.files.tree)?;
+        let handovers = self.handovers(&saved)?;
         let mut ops = self.claim(&mut saved).await?;
         if !saved.record.entry.is_folder() {
             self.foresee(&saved.record.entry)?;
@@ -488,8 +508,7 @@ impl TreeMerge {
         if is_public {
             ops.extend(self.files.tree.noting_shared(entry.cid().as_ref().map(mark_id))?);
         }
-        self.queue.reserve(to.id, name);
-        self.queue.push(ops, Some(change)).await?;
+        self.queue.place(to, name, ops, change).await?;
         Ok(Destination {
             id: entry.id,
             access: if to.id == ROOT { entry.access().cloned() } else { to.access.clone() },
@@ -536,8 +555,7 @@ impl TreeMerge {
             ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
             self.files.end_marks(&node).await?;
         }
-        self.queue.reserve(to.id, name);
-        self.queue.push(ops, Some(change)).await?;
+        self.queue.place(to, name, ops, change).await?;
         if node.is_folder() {
             self.queue.flush().await?;
         }
@@ -552,13 +570,20 @@ impl TreeMerge {
                 _ => None,
             };
             let has_saved_cid = present.content.is_some() && present.content == saved.record.entry.content;
-            let fills_it = has_saved_cid && !saved.is_ancestor && !saved.record.half_restored;
+            let has_saved_pin =
+                saved.record.entry.content.is_some() && present.keeper == saved.record.entry.keeper;
+            let is_same = has_saved_cid || present.content.is_none() && has_saved_pin;
+            let fills_it = is_same && !saved.is_ancestor && !saved.record.half_restored;
+            let is_unfinished = fills_it && unfinished_folders::contains(&self.files.tree, present)?;
+            self.queue
+                .push(Vec::from_iter(is_unfinished.then_some(Op::Unfinished(present.id, true))), None)
+                .await?;
             level.place = MergeTarget::At(Destination {
                 id: present.id,
                 access: folder.access.clone().or(above),
                 // An earlier restore may have been interrupted in this folder.
                 rebuilds: level.is_removed || has_saved_cid,
-                is_unfinished: fills_it && unfinished_folders::contains(&self.files.tree, present)?,
+                is_unfinished,
                 form: folder.form,
                 ..Destination::default()
             });
@@ -580,7 +605,7 @@ impl TreeMerge {
         let tree = self.files.tree.clone();
         let level = self.level();
         let MergeTarget::At(to) = &mut level.place else { return Ok(()) };
-        if to.has_gap || !to.rebuilds || level.is_removed && !tree.speaks(version::DEEPENED_PINS)? {
+        if to.has_gap || !to.has_saved_cid() || level.is_removed && !tree.speaks(version::DEEPENED_PINS)? {
             return Ok(());
         }
         // An existing folder with that CID has the entry, unless an earlier restore has stopped in it.
@@ -593,12 +618,23 @@ impl TreeMerge {
     }
 
     async fn finish(mut self: Box<Self>) -> Result<TreeReport> {
+        let mut is_cut_off = false;
+        for level in self.levels.iter_mut().filter(|level| self.files_read < level.files_end) {
+            is_cut_off = true;
+            // The folder stays unfinished, so that a whole list can continue it.
+            if let MergeTarget::At(to) = &mut level.place {
+                to.is_unfinished = false;
+            }
+        }
         self.close_levels(0).await?;
         self.queue.hides_names = false;
         for (quota, change) in std::mem::take(&mut self.quotas) {
             self.queue.push(vec![quota], Some(change)).await?;
         }
         self.queue.flush().await?;
+        if !self.rules.dry_run && !is_cut_off && !self.queue.has_failures() {
+            Box::pin(self.settle_pins()).await?;
+        }
         let mut moves = std::mem::take(&mut self.moves);
         for former in moves.iter_mut().flat_map(|(_, places)| places) {
             former.folder = self.present_id(former.folder);
@@ -611,6 +647,7 @@ impl TreeMerge {
         Ok(TreeReport {
             folders: self.folders.into_iter().collect(),
             has_shared_origin: self.has_shared_origin,
+            is_cut_off,
             ..self.queue.finish().await?
         })
     }

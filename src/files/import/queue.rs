@@ -1,11 +1,12 @@
 //! Collects the operations of many entries into batches, and reports each entry's outcome.
 
-use super::{ChangeKind, MergeChange, TreeReport};
+use super::half_restored::dropping_cid;
+use super::{ChangeKind, Destination, MergeChange, TreeReport};
 use crate::Files;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_state::tree::{EntryId, Op, OpBatch};
-use std::collections::HashSet;
+use pinfold_state::tree::{EntryId, Lookup as _, Op, OpBatch};
+use std::collections::{HashMap, HashSet};
 
 /// Most changes that are listed, in a full report and in a brief one; more are counted.
 const MAX_LISTED: usize = 100_000;
@@ -18,6 +19,8 @@ pub(super) struct CommitQueue {
     items: Vec<(usize, Option<MergeChange>)>,
     /// Names that the batch uses, which the tree does not show yet.
     names: HashSet<(EntryId, Vec<u8>)>,
+    /// For the items that a folder's saved CID lists: that folder, and the key of the name.
+    listed: HashMap<usize, (EntryId, Vec<u8>)>,
     is_dry_run: bool,
     has_committed: bool,
     report: TreeReport,
@@ -28,13 +31,14 @@ pub(super) struct CommitQueue {
 
 impl CommitQueue {
     pub(super) fn new(files: Files, is_dry_run: bool, is_brief: bool) -> CommitQueue {
-        let (batch, items, names, report) = Default::default();
+        let (batch, items, names, listed, report) = Default::default();
         let max_listed = if is_brief { MAX_LISTED_BRIEFLY } else { MAX_LISTED };
         CommitQueue {
             files,
             batch,
             items,
             names,
+            listed,
             is_dry_run,
             has_committed: false,
             report,
@@ -43,8 +47,19 @@ impl CommitQueue {
         }
     }
 
-    pub(super) fn reserve(&mut self, folder: EntryId, name: Name) {
-        self.names.insert((folder, name.key));
+    /// Queues the operations that put an entry into a folder.
+    pub(super) async fn place(
+        &mut self,
+        to: &Destination,
+        name: Name,
+        ops: Vec<Op>,
+        change: MergeChange,
+    ) -> Result<()> {
+        if to.has_saved_cid() {
+            self.listed.insert(self.items.len(), (to.id, name.key.clone()));
+        }
+        self.names.insert((to.id, name.key));
+        self.push(ops, Some(change)).await
     }
 
     pub(super) fn is_reserved(&self, folder: EntryId, name: &Name) -> bool {
@@ -72,6 +87,10 @@ impl CommitQueue {
         self.report_change(MergeChange::failed(path, error));
     }
 
+    pub(super) fn has_failures(&self) -> bool {
+        self.report.failed > 0
+    }
+
     pub(super) fn count_skipped(&mut self) {
         self.report.skipped += 1;
     }
@@ -94,7 +113,16 @@ impl CommitQueue {
         let (sizes, changes): (Vec<_>, Vec<_>) = items.into_iter().unzip();
         let ops = if self.is_dry_run { Vec::new() } else { ops };
         self.has_committed |= !ops.is_empty();
-        for (change, refusal) in changes.into_iter().zip(self.files.commit_each(ops, sizes).await?) {
+        let (listed, tree) = (std::mem::take(&mut self.listed), &self.files.tree);
+        // The folder loses its CID at once, because a later item may say that it is finished.
+        let noting_gap = |index| match listed.get(&index) {
+            Some((folder, key)) if tree.child(*folder, key)?.is_none() => {
+                Ok(tree.node(*folder)?.filter(|folder| folder.content.is_some()).as_ref().map(dropping_cid))
+            }
+            _ => Ok(None),
+        };
+        let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
+        for (change, refusal) in changes.into_iter().zip(refusals) {
             match (change, refusal) {
                 (Some(change), None) => self.record(change),
                 (Some(change), Some(error)) => self.record(MergeChange::failed(change.path, &error)),

@@ -164,36 +164,66 @@ impl Files {
                 self.push(&mut batch, noting.into_iter().chain([release]).collect()).await?;
             }
         }
-        // A restore takes no claim on a pin that other entries keep. Only another restore could still fill its folders.
-        let gives_up = !is_complete || self.tree.restores()?.iter().all(|(other, _)| *other == id);
-        for pin in unfinished_folders::pins(&self.tree)?.into_iter().filter(|_| gives_up) {
-            if self.tree.restore_claim(&pin)?.is_none() {
-                self.push(&mut batch, vec![Op::MissingFiles(StoredCid(pin))]).await?;
-                needs_review = true;
-            }
-        }
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
         self.commit(batch.take()).await
     }
 
-    /// Gives up what unfinished restores have not put in place. Returns their number.
+    /// The pins that wait for entries without a restore's claim, and since when. An import of a list takes no claims, and a
+    /// restore takes none on a pin that other entries keep.
+    fn unclaimed_pins(&self) -> Result<Vec<(Cid, Option<Timestamp>)>> {
+        let mut waiting = Vec::new();
+        for (pin, since) in unfinished_folders::pins(&self.tree)? {
+            if self.tree.restore_claim(&pin)?.is_none() && deleted_files::awaits_entries(&self.tree, &pin)? {
+                waiting.push((pin, since));
+            }
+        }
+        Ok(waiting)
+    }
+
+    async fn give_up(&self, pin: Cid) -> Result<()> {
+        self.commit(vec![Op::MissingFiles(StoredCid(pin)), Op::Review]).await
+    }
+
+    /// Gives up what unfinished restores have not put in place. Returns their number, in which imports count as one.
     #[boxed]
     pub async fn discard_restores(&self) -> Result<usize> {
-        let restores = self.tree.restores()?;
+        self.principal.check_admin("end a restore")?;
+        let (restores, unclaimed) = (self.tree.restores()?, self.unclaimed_pins()?);
+        for (pin, _) in &unclaimed {
+            self.give_up(*pin).await?;
+        }
         for (id, _) in &restores {
             self.end_restore(*id, false, &mut drop).await?;
+        }
+        let count = restores.len().max(usize::from(!unclaimed.is_empty()));
+        for _ in 0..count {
             self.audit("discarded an unfinished restore").await;
         }
-        Ok(restores.len())
+        Ok(count)
+    }
+
+    async fn is_abandoned(&self, last_run: Timestamp) -> Result<bool> {
+        let end = last_run.plus(RESTORE_KEPT_FOR);
+        Ok(end <= Timestamp::now() && end <= self.service.local.confirmed_time().await?)
     }
 
     #[boxed]
     pub(crate) async fn expire_restores(&self) -> Result<()> {
         for (id, restore) in self.tree.restores()? {
-            let end = Timestamp::from_unix_nanos(restore.renewed).plus(RESTORE_KEPT_FOR);
-            if end <= Timestamp::now() && end <= self.service.local.confirmed_time().await? {
+            if self.is_abandoned(Timestamp::from_unix_nanos(restore.renewed)).await? {
                 self.end_restore(id, false, &mut drop).await?;
                 log::info!(target: "cluster", "discarded a restore that was abandoned a week ago");
+            }
+        }
+        // A restore that is left may still reach these folders.
+        if !self.tree.restores()?.is_empty() {
+            return Ok(());
+        }
+        for (pin, since) in self.unclaimed_pins()? {
+            let Some(since) = since else { continue };
+            if self.is_abandoned(since).await? {
+                self.give_up(pin).await?;
+                log::info!(target: "cluster", "gave up the rest of a folder whose restore was abandoned a week ago");
             }
         }
         Ok(())

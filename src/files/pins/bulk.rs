@@ -41,6 +41,7 @@ use pinfold_base::types::PinJson;
 use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
+use pinfold_state::tree::Lookup as _;
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -393,6 +394,10 @@ impl FileService {
             if is_for_files && existing.as_ref().is_some_and(serves_entries) {
                 checked.summary.unchanged += 1;
                 continue;
+            }
+            // This cluster has pruned the folder, so its entries get other pins. This one has files that are gone or private.
+            if is_for_files && new && pin.mark().is_none() && files.tree.bundle(&cid)?.pin.0 != cid {
+                pin.set_mark(Some(false));
             }
             let listed =
                 existing.as_ref().filter(|old| !options.spares_entries && files.is_listed_entry(old));

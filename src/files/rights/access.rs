@@ -270,6 +270,15 @@ impl Files {
     /// Whether a block is the root of a pin, and of none that the viewer may see. Its codec makes no
     /// difference to the store.
     pub(super) fn hides_pin(&self, cid: &Cid) -> Result<bool> {
+        self.hides_pin_but_restored(cid, self.is_adopting)
+    }
+
+    /// The same for a link. A restore may link to the pins whose entries it has yet to bring back.
+    pub(super) fn hides_linked_pin(&self, cid: &Cid) -> Result<bool> {
+        self.hides_pin_but_restored(cid, self.is_adopting || self.is_restoring)
+    }
+
+    fn hides_pin_but_restored(&self, cid: &Cid, sees_restored: bool) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
@@ -282,7 +291,7 @@ impl Files {
             .filter_map(|cid| self.service.local.find(&cid).transpose())
             .collect::<Result<_>>()?;
         let is_shown =
-            |pin: &Pin| self.shows(pin) || self.is_adopting && self.tree.is_only_restored(pin) == Ok(true);
+            |pin: &Pin| self.shows(pin) || sees_restored && self.tree.is_only_restored(pin) == Ok(true);
         Ok(!pins.is_empty() && !pins.iter().any(is_shown))
     }
 

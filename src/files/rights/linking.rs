@@ -100,7 +100,7 @@ impl Files {
             self.hides_unpublished && (self.is_only_removed(cid)? || self.is_marked_private(cid)?);
         let is_empty =
             || self.tree.any_user(cid, |path| Ok(path.node.size == 0 && path.node.cid() == Some(*cid)));
-        Ok((is_unpublished || self.hides_pin(cid)? || self.needs_search(cid)?)
+        Ok((is_unpublished || self.hides_linked_pin(cid)? || self.needs_search(cid)?)
             && !self.has_supplied(cid)
             && !is_empty()?)
     }

@@ -13,8 +13,8 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::types::FolderAccess;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    opens_wider, Entry, EntryId, EntrySetting, NodePath, Op, OpBatch, Remnant, Retention, DERIVED_IDS,
-    REMOVED, ROOT, STAGED,
+    opens_wider, unfinished_folders, Entry, EntryId, EntrySetting, NodePath, Op, OpBatch, Remnant, Retention,
+    DERIVED_IDS, REMOVED, ROOT, STAGED,
 };
 
 /// The settings that an entry would have at a destination.
@@ -96,7 +96,12 @@ impl Files {
         // Keep the high bits of the ids, which identify private folders.
         let mask = random::id()? & !DERIVED_IDS;
         let copy = |folder: EntryId, entry: &Entry| -> Result<(Entry, Vec<Op>)> {
-            let copy = Entry { id: entry.id ^ mask, version: 0, copies: own_copies(entry), ..entry.clone() };
+            let mut copy =
+                Entry { id: entry.id ^ mask, version: 0, copies: own_copies(entry), ..entry.clone() };
+            // No restore will fill the copy.
+            if entry.is_folder() && unfinished_folders::contains(&self.tree, entry)? {
+                copy.content = None;
+            }
             let terms = &entry.terms;
             let settings = [
                 terms.keep.map(|keep| EntrySetting::Keep(Some(keep))),

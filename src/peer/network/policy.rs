@@ -95,7 +95,7 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref())
             || is_private_preview(pin, &node_path, tree)?)
     })?;
-    if !has_private && pin.has_open_claim_in(tree)? && !direct_pins::is_deepened(tree, &pin.cid)? {
+    if !has_private && pin.has_open_claim_in(tree)? && !direct_pins::depends_on_files(tree, &pin.cid)? {
         return Ok(true);
     }
     let is_shared = if has_private {
@@ -147,6 +147,12 @@ pub(crate) fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
     if is_marked(shares.pin) || is_marked(shares.requests) || is_requested {
         return Ok(true);
+    }
+    // An unfinished folder's CID may list files that are private by now.
+    if unfinished_folders::any_in(tree, &pin.cid)?
+        && !is_whole_in_common_folder(pin, tree, &tree.mirroring()?)?
+    {
+        return Ok(false);
     }
     if is_marked(shares.files)
         && tree.any_user(&pin.cid, |node_path| {

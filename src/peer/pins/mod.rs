@@ -5,7 +5,7 @@
 //! |---|---|
 //! | here, `options`, `amend`, `update` | pinning and unpinning; changing a pin that exists; copying its options |
 //! | `requests`, `versions` | requests of the pinning service; names with versions, for mixed clusters |
-//! | `depth` | a recursive pin of a CID whose direct pin files have deepened |
+//! | `depth` | a recursive pin or a request for a CID whose direct pin is deepened |
 //! | `replacement` | replaced pins, which stay until their successors have their copies |
 //! | `parts` | pins that keep the parts of an incomplete upload |
 //! | `status`, `health`, `summary` | what the holders say |

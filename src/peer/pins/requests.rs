@@ -71,7 +71,7 @@ impl PinService {
                     .await?
             }
         }
-        self.confirm_depth(cid, options).await?;
+        self.request_depth(cid).await?;
         // The request may be gone already, if somebody ended it concurrently.
         let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.requests.is_empty()) else {
             return Ok((pin, request));

@@ -121,7 +121,7 @@ pub fn state_import(
     let strangers =
         report.holders.clone().into_iter().filter(|(holder, _)| !known.contains(holder)).collect();
     if done {
-        super::leftovers::record_offline(folder, &data);
+        super::leftovers::record_offline(folder, &data)?;
         super::enter::forget_removal(folder);
     }
     let rotated = if done { replace(&data, &fresh, config.consensus.backups_rotate as usize)? } else { None };

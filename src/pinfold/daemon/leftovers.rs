@@ -1,80 +1,132 @@
 //! Records what the IPFS node holds for this peer, and its secrets, before its Raft data is set aside.
 //!
 //! Failures are only logged, since setting the data aside is also the remedy for damaged data. The node then
-//! keeps its pins.
+//! keeps its pins. If the disk is full, the data gets a marker instead, and is read at the next start.
 
 use super::offline::replayed;
-use pinfold_base::durable;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::{durable, lookup};
 use pinfold_cluster::accounts::VAULT_FILE;
 use pinfold_cluster::backup::former_kubo::FormerKubo;
 use pinfold_cluster::{FormerCluster, LeftoverList, PrivateContentList};
 use pinfold_config::PeerFolder;
 use pinfold_raft::RaftStatus;
-use pinfold_state::store::{self, LogStore as _, StateStore, StoreOptions};
+use pinfold_state::store::{self, rotate, LogStore as _, StateStore, StoreOptions};
 use pinfold_state::tree::Tree;
 use pinfold_state::{RaftRole, StateMachine};
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
+/// An empty file, for which even a full disk has room. It moves with the data.
+const UNRECORDED: &str = "leftovers-unrecorded";
+const PINS_STAY: &str = "cannot record what this peer has pinned, so that stays pinned in IPFS";
+
 /// For a peer that has just stopped. Blocks.
-pub(super) fn record(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, status: &RaftStatus) {
+pub(super) fn record(
+    folder: &PeerFolder,
+    data: &Path,
+    state: &Arc<dyn StateStore>,
+    status: &RaftStatus,
+) -> Result<()> {
     let covered_by = status.superseded.filter(|notice| notice.covered).map(|notice| notice.into);
     // A superseded board may have lacked the majority needed to apply the end of its log.
     let last = status.superseded.is_none().then(|| state.applied());
     let former = FormerCluster { cluster_id: status.cluster_id, raft_id: status.raft_id, last, covered_by };
-    if let Err(error) = list(folder, data, state, former) {
-        log::warn!(target: "service", "cannot record what this peer has pinned, so that stays pinned in IPFS: {error}");
-    }
+    postpone_if_full(data, keep_vault(folder, data).and_then(|()| list(folder, data, state, former)))
 }
 
-/// For data that is not open, and may be missing or damaged. Blocks.
-pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
-    let record = || -> Result<()> {
-        if store::recover::size(data, &StoreOptions::default())?.is_none() {
-            return Ok(());
-        }
-        keep_vault(folder, data);
-        let own = store::open(data)?.0.incarnation();
-        let state = replayed(data)?;
-        let members = StateMachine::open(state.clone())?.members();
-        let is_sole_voter =
-            members.iter().all(|member| (member.role == RaftRole::Voter) == (member.raft_id == own.raft_id));
-        let former = FormerCluster {
-            cluster_id: own.cluster_id,
-            raft_id: own.raft_id,
-            // A sole voter's data may be an older copy, whose later entries are in no other log.
-            last: (!is_sole_voter).then(|| state.applied()),
-            covered_by: None,
-        };
-        list(folder, data, &state, former)
-    };
-    if let Err(error) = record() {
-        log::warn!(target: "service", "cannot record what this peer has pinned, so that stays pinned in IPFS: {error}");
+/// The same for data that is not open, and may be missing or damaged.
+pub(super) fn record_offline(folder: &PeerFolder, data: &Path) -> Result<()> {
+    if !lookup::exists(data)? {
+        return Ok(());
     }
+    // The rotation may delete older data.
+    record_postponed(folder, data)?;
+    postpone_if_full(data, read_and_list(folder, data, true))
+}
+
+/// Records the data that was last set aside, if it has a marker. Call this before the next cluster starts. Blocks.
+///
+/// # Errors
+/// [`Kind::Full`] if there is still no room.
+pub(super) fn record_postponed(folder: &PeerFolder, data: &Path) -> Result<()> {
+    let old = rotate::old_name(data, 0);
+    if !lookup::exists(&old.join(UNRECORDED))? {
+        return Ok(());
+    }
+    or_warn(read_and_list(folder, &old, false), PINS_STAY).map_err(|_| {
+        Error::new(
+            Kind::Full,
+            format!(
+                "the disk is too full to record which content was private in {}: free some space, then try again",
+                old.display()
+            ),
+        )
+    })?;
+    durable::remove(&old.join(UNRECORDED))
+}
+
+fn postpone_if_full(data: &Path, recorded: Result<()>) -> Result<()> {
+    let marker = data.join(UNRECORDED);
+    if or_warn(recorded, PINS_STAY).is_ok() {
+        // A join that fails puts the data back with its marker.
+        return durable::remove(&marker);
+    }
+    std::fs::File::create(&marker).context(format!("cannot set {} aside", data.display()))?;
+    durable::sync_folder(data)?;
+    log::warn!(
+        target: "service",
+        "the disk is too full to record this peer's pins and which content was private: free some space, and \
+         the next start records them"
+    );
+    Ok(())
+}
+
+/// Returns a lack of space, and only logs any other failure.
+fn or_warn(done: Result<()>, what: impl Display) -> Result<()> {
+    match done {
+        Err(error) if error.kind() != Kind::Full => log::warn!(target: "service", "{what}: {error}"),
+        done => return done,
+    }
+    Ok(())
+}
+
+/// With `knows_end`, the data shows where this board's log has ended. Why a board has stopped is not known later.
+fn read_and_list(folder: &PeerFolder, data: &Path, knows_end: bool) -> Result<()> {
+    if store::recover::size(data, &StoreOptions::default())?.is_none() {
+        return Ok(());
+    }
+    keep_vault(folder, data)?;
+    let own = store::open(data)?.0.incarnation();
+    let state = replayed(data)?;
+    let members = StateMachine::open(state.clone())?.members();
+    let is_sole_voter =
+        members.iter().all(|member| (member.role == RaftRole::Voter) == (member.raft_id == own.raft_id));
+    let former = FormerCluster {
+        cluster_id: own.cluster_id,
+        raft_id: own.raft_id,
+        // A sole voter's data may be an older copy, whose later entries are in no other log.
+        last: (knows_end && !is_sole_voter).then(|| state.applied()),
+        covered_by: None,
+    };
+    list(folder, data, &state, former)
 }
 
 fn list(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, former: FormerCluster) -> Result<()> {
     let tree = Tree(state.clone());
-    if let Err(error) = PrivateContentList::in_folder(folder.path()).record(&tree) {
-        log::warn!(
-            target: "service",
-            "cannot record which content was private, so the next cluster's users can read it by its CID: {error}"
-        );
-    }
+    or_warn(
+        PrivateContentList::in_folder(folder.path()).record(&tree),
+        "cannot record which content was private, so the next cluster's users can read it by its CID",
+    )?;
     LeftoverList::in_folder(folder.path()).record(state, former)?;
     FormerKubo::new(folder.path(), data).note_departure(&tree)
 }
 
 /// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.
-pub(super) fn keep_vault(folder: &PeerFolder, data: &Path) {
-    let copied = match std::fs::read(folder.path().join(VAULT_FILE)) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
-        read => read
-            .map_err(Error::from)
-            .and_then(|secrets| durable::write_private(&data.join(VAULT_FILE), &secrets)),
-    };
-    if let Err(error) = copied {
-        log::warn!(target: "service", "cannot keep a copy of {VAULT_FILE} with the former cluster's data: {error}");
-    }
+fn keep_vault(folder: &PeerFolder, data: &Path) -> Result<()> {
+    let copied = lookup::read_if_present(&folder.path().join(VAULT_FILE)).and_then(|secrets| {
+        secrets.map_or(Ok(()), |secrets| durable::write_private(&data.join(VAULT_FILE), &secrets))
+    });
+    or_warn(copied, format!("cannot keep a copy of {VAULT_FILE} with the former cluster's data"))
 }

@@ -60,7 +60,7 @@ pub(super) fn replayed(data: &Path) -> Result<Arc<dyn StateStore>> {
 pub fn state_cleanup(folder: &PeerFolder) -> Result<()> {
     let (config, _lock) = stopped(folder, "state cleanup")?;
     let data = config.resolve(folder, &config.consensus.data_folder);
-    super::leftovers::record_offline(folder, &data);
+    super::leftovers::record_offline(folder, &data)?;
     legacy::clean_up(folder, &data, config.consensus.backups_rotate as usize)?;
     enter::forget_removal(folder);
     super::formation::MergeHistory::end_merge(folder, false);

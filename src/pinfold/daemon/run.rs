@@ -241,7 +241,9 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let opened = {
         let (data, me, is_witness) = (data.clone(), identity.peer_id(), config.consensus.witness);
         let leftovers = pinfold_cluster::LeftoverList::in_folder(folder.path());
+        let folder = folder.clone();
         runtime::unblock(move || {
+            leftovers::record_postponed(&folder, &data)?;
             super::rollback::check(&data)?;
             let (log, state) = store::open(&data)?;
             let state: Arc<dyn StateStore> = Arc::new(state);
@@ -753,8 +755,7 @@ impl RunningPeer {
             if let Err(error) = &exported {
                 log::warn!(target: "service", "the pin list is kept only in the data that is moved aside: {error}");
             }
-            leftovers::record(&folder, &data, &state, &status);
-            leftovers::keep_vault(&folder, &data);
+            leftovers::record(&folder, &data, &state, &status)?;
             rotate::rotate(&data, keep.max(exported.is_err().into())).map(drop)
         })
         .await;

@@ -83,7 +83,7 @@ pub(super) fn switch(
     check(folder, &config, force, env)?;
     let service = std::fs::read(folder.service_json())
         .context(format!("reading {}", folder.service_json().display()))?;
-    super::leftovers::record_offline(folder, &data);
+    super::leftovers::record_offline(folder, &data)?;
     let rotated = rotate::rotate(&data, (config.consensus.backups_rotate as usize).max(1))?;
     let mut switched = SwitchedFolder {
         folder: folder.clone(),

@@ -162,6 +162,7 @@ impl<'d> TreeEditor<'d> {
             }
             Op::HideGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, true)?),
             Op::ForgetGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, false)?),
+            Op::RequestDepth(cid) => Ok(self.request_depth(&cid.0)?),
             Op::Unfinished(id, is_unfinished) => Ok(self.set_unfinished(id, is_unfinished)?),
             Op::ConfirmDepth(cid) => Ok(self.confirm_depth(&cid.0)?),
             Op::ExpectPrivate => Ok(self.expect_private()?),

@@ -203,6 +203,8 @@ pub enum Op {
     ConfirmDepth(StoredCid),
     /// Says whether a folder is [unfinished](super::unfinished_folders).
     Unfinished(EntryId, bool),
+    /// Lets the requests of a [deepened](super::direct_pins) pin share its content. Needs [`version::REQUESTED_DEPTH`].
+    RequestDepth(StoredCid),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -287,9 +289,11 @@ impl Op {
             Op::UnmarkContent { cid, .. } | Op::NoDeletedFiles { pin: cid, .. } | Op::DeletedFiles(cid) => {
                 check_cid(&cid.0)
             }
-            Op::HideGarbage(cid) | Op::ForgetGarbage(cid) | Op::MissingFiles(cid) | Op::ConfirmDepth(cid) => {
-                check_cid(&cid.0)
-            }
+            Op::HideGarbage(cid)
+            | Op::ForgetGarbage(cid)
+            | Op::MissingFiles(cid)
+            | Op::ConfirmDepth(cid)
+            | Op::RequestDepth(cid) => check_cid(&cid.0),
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
             Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
@@ -355,6 +359,7 @@ impl Op {
             Op::HideGarbage(_) | Op::ForgetGarbage(_) => version::HIDDEN_GARBAGE,
             Op::MissingFiles(_) => version::DEEPENED_PINS,
             Op::ConfirmDepth(_) | Op::Unfinished(..) => version::UNFINISHED_FOLDERS,
+            Op::RequestDepth(_) => version::REQUESTED_DEPTH,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::Set(_, EntrySetting::KeptAtLeast(_)) => version::SOURCE_IDENTITIES,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {

@@ -1,8 +1,10 @@
-//! Direct pins that files have made recursive, because a CID has one record with one mode.
+//! Direct pins that files or requests have made recursive, because a CID has one record with one mode.
 //!
 //! Such a pin was asked for one block, so it must never publish the rest. It usually gets a private mark. That would hide
 //! common files too, so while there are any, or while the place of the files is still open, the pin is only *deepened*: it
 //! has no mark, and its content is public only if the files are. That ends when somebody asks for a recursive pin.
+//!
+//! A request asks for all of the content too, but it can end. So the pin stays deepened, and is *requested* until then.
 
 use super::apply::TreeEditor;
 use super::content::has_common_user;
@@ -18,6 +20,8 @@ use pinfold_base::error::Result;
 /// A link adds at least this many bytes to a block.
 const SHORTEST_LINK: u64 = 36;
 
+const REQUESTED: &[u8] = &[1];
+
 fn key(pin: &Cid) -> Vec<u8> {
     [rows::DEEPENED, &pin.to_bytes()].concat()
 }
@@ -30,13 +34,32 @@ pub(crate) fn set_deepened(txn: &mut Transaction, pin: &Cid, on: bool) -> Result
     txn.replace(key(pin), on.then(Vec::new))
 }
 
+/// Whether a deepened pin has requests that share all of its content.
+pub fn is_requested(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(state.row(&key(pin))?.is_some_and(|row| row == REQUESTED))
+}
+
+pub(crate) fn set_requested(txn: &mut Transaction, pin: &Cid) -> Result<()> {
+    txn.replace(key(pin), Some(REQUESTED.to_vec()))
+}
+
+/// Whether a pin is deepened, and so shares only what its files do.
+pub fn depends_on_files(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(state.row(&key(pin))?.is_some_and(|row| row != REQUESTED))
+}
+
+/// Whether a pin is deepened and shares nothing, although it has no private mark: its requests have ended.
+pub fn is_withheld(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(depends_on_files(state, pin)? && !state.needs(pin)?)
+}
+
 /// An export has no deepened pins. It marks one as private, unless a common folder has all of its content.
 pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
     let cid = pin.cid;
     let is_whole = |path: NodePath| Ok(path.shows_to_everybody(&cid));
     if pin.mark().is_none()
         && !pin.only_requested
-        && is_deepened(tree, &cid)?
+        && depends_on_files(tree, &cid)?
         && (deleted_files::may_be_missing(tree, &cid)? || !tree.any_user(&cid, is_whole)?)
     {
         pin.set_mark(Some(false));
@@ -44,13 +67,23 @@ pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
     Ok(pin)
 }
 
-/// The operation that follows a request for a recursive pin, if the pin is deepened. There is none for content that may be
-/// private: only the direct pin has let the request pass. Blocks.
-pub fn confirming_depth(tree: &Tree, pin: Cid) -> Result<Option<Op>> {
-    let can_confirm = is_deepened(tree, &pin)?
-        && tree.speaks(version::UNFINISHED_FOLDERS)?
-        && tree.keeps_only_common_files(&pin)?;
-    Ok(can_confirm.then_some(Op::ConfirmDepth(StoredCid(pin))))
+/// The kind of claim that asks for all of a pin's content.
+#[derive(Clone, Copy)]
+pub enum DeepClaim {
+    Pin,
+    Request,
+}
+
+/// The operation that follows such a claim, if the pin is deepened. There is none for content that may be private: only the
+/// direct pin has let the claim pass. Blocks.
+pub fn confirming_depth(tree: &Tree, pin: Cid, claim: DeepClaim) -> Result<Option<Op>> {
+    let (op, needs) = match claim {
+        DeepClaim::Pin => (Op::ConfirmDepth(StoredCid(pin)), version::UNFINISHED_FOLDERS),
+        DeepClaim::Request => (Op::RequestDepth(StoredCid(pin)), version::REQUESTED_DEPTH),
+    };
+    let can_confirm =
+        is_deepened(tree, &pin)? && tree.speaks(needs)? && tree.keeps_only_common_files(&pin)?;
+    Ok(can_confirm.then_some(op))
 }
 
 fn is_single_block(path: &NodePath, pin: &Cid) -> bool {
@@ -78,10 +111,19 @@ impl TreeEditor<'_> {
         Ok(())
     }
 
+    pub(super) fn request_depth(&mut self, pin: &Cid) -> Result<()> {
+        let Some(record) = self.txn.pin(pin)?.filter(Pin::has_open_request) else { return Ok(()) };
+        if depends_on_files(&*self.txn, pin)? {
+            self.events.push(Event::Moved(record.into()));
+            set_requested(self.txn, pin)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn settle_direct_pin(&self, claims: &mut Claims) -> Result<()> {
         let (state, cid) = (&*self.txn, claims.record.cid);
         let was_direct = self.deepened.contains(&cid);
-        if !was_direct && !claims.is_deepened {
+        if !was_direct && !claims.is_deepened || claims.is_requested {
             return Ok(());
         }
         let may_share = claims.shares.files.is_some_and(|files| files.public != Some(false));

@@ -1,7 +1,9 @@
 //! What changes of the tree do to the public marks of entries, from cluster version 11 on.
 
 use super::apply::TreeEditor;
-use super::{opens_wider, EntryId, Lookup as _, Node, NodePath, Viewer, ROOT};
+use super::{
+    deleted_files, opens_wider, unfinished_folders, EntryId, Lookup as _, Node, NodePath, Viewer, ROOT,
+};
 use crate::claims::Claims;
 use crate::public::PublicSettings;
 use crate::transaction::ApplyResult;
@@ -58,12 +60,20 @@ impl TreeEditor<'_> {
             let keeps_mark = path.area() == ROOT
                 && (is_mirrored || Viewer::Other.sees(path.access()))
                 && !self.mirroring.covers(&path);
-            if keeps_mark && path.node.cid() == Some(*cid) && path.nodes().all(|node| node.id != top) {
+            let is_elsewhere = path.node.cid() == Some(*cid) && path.nodes().all(|node| node.id != top);
+            if keeps_mark && is_elsewhere && !self.may_lack_files(&path.node, cid)? {
                 return Ok(());
             }
         }
         self.events.extend([claims.store(self.txn)?, Event::TrustChanged]);
         Ok(())
+    }
+
+    fn may_lack_files(&self, node: &Node, pin: &Cid) -> Result<bool> {
+        Ok(node.is_folder()
+            && self.txn.speaks(version::DATED_UNFINISHED_FOLDERS)?
+            && (unfinished_folders::contains(&*self.txn, node)?
+                || deleted_files::may_be_missing_anywhere(&*self.txn, pin)?))
     }
 
     /// Ends the marks of an entry that is about to be moved into a private folder from outside.

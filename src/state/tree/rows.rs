@@ -13,7 +13,7 @@
 //! | `t/f`, CID, id | nothing: this folder, which that pin keeps, is [unfinished](super::unfinished_folders) |
 //! | `t/g`, multihash | nothing: this is [hidden garbage](super::hidden_garbage) |
 //! | `t/h`, id | nothing: this discarded entry was restricted |
-//! | `t/u`, CID | nothing: this direct pin is [deepened](super::direct_pins) |
+//! | `t/u`, CID | this direct pin is [deepened](super::direct_pins); 1 while it is requested, or else nothing |
 //! | `t/w`, bucket | the sorted [fingerprints](super::content_fingerprint) of files that unfinished restores hide |
 //! | `t/x`, restore | the [`UnfinishedRestore`](super::UnfinishedRestore) |
 //! | `t/y`, CID | its [`RestoreClaim`](super::RestoreClaim) |

@@ -1,7 +1,7 @@
 //! A restore does not undo decisions about rights, and finds what was in Removed.
 
-use crate::support::cluster::{Cluster, Peer};
-use crate::support::logins::{opened, Login};
+use crate::support::cluster::{ok, pinfold, Cluster, Peer};
+use crate::support::logins::{opened, Login, PASSWORD};
 use serde_json::json;
 
 fn set_others(peer: &Peer, level: &str) {
@@ -125,4 +125,20 @@ fn continuing_a_restore_does_not_bring_back_a_mark_again() {
     peer.does(&["removed", "--restore", "poster"]);
     peer.does(&["restore", &backup]);
     assert_eq!(peer.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"], json!(null));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_admin_on_the_network_restores_a_plain_pin_that_contains_added_folders() {
+    let (old, new) = (Cluster::of(1), opened());
+    let (peer, backup) = (&old.peers[0], old.local("backup", &[]));
+    let outer = old.local("outer", &[("inner/a", "one"), ("inner/b", "two"), ("c", "three")]);
+    let root = peer.does(&["add", "-Qr", "--no-pin", &outer]);
+    peer.runs(&format!("pin add --wait {root}; add -r {outer}/inner; backup --content {backup}"));
+    let peer = &new.peers[0];
+    peer.add_user("ann", &[]);
+    let remote = ["--host", &peer.url(), "--basic-auth", &format!("ann:{PASSWORD}"), "--force-http"];
+    ok(pinfold().args(remote).args(["restore", &backup]).output().unwrap());
+    assert!(peer.pinned_cids().contains(&root));
+    assert_eq!(peer.read("inner/b"), "two");
 }

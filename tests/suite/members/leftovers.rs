@@ -2,6 +2,7 @@
 
 use crate::support::browser::Browser;
 use crate::support::cluster::{Cluster, Peer, SECRET};
+use crate::support::disk::SmallDisk;
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
 use crate::support::logins::{open_to_users, Login};
@@ -365,4 +366,30 @@ fn private_files_stay_hidden_when_their_cluster_ends() {
         });
         assert_eq!(statuses, [403, 403, 403, 403, 200], "{ending}");
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_board_that_was_too_full_records_its_private_files_at_the_next_start() {
+    let tmp = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(&tmp.path().join("disk"), 512) else { return };
+    let mut board = Peer::init(tmp.path().join("disk/board"), "board", SECRET);
+    board.edit(open_to_users);
+    board.start(&["daemon"]);
+    board.add_user("ann", &[]);
+    let private = board.put("ann/diary", "private");
+    board.stop();
+    disk.fill_to(0);
+    board.runs("state cleanup -f");
+    // The former data has given up its reserve.
+    disk.fill_to(0);
+    board.spawn(&["daemon"]);
+    assert_eq!(board.wait_end().0.code(), Some(9), "{}", board.log());
+    disk.make_room();
+    board.start(&["daemon"]);
+    let admin = board.add_user("bea", &[]);
+    becomes(false, || board.folder.join("private-content.ndjson").exists());
+    assert!(board.stores(&private));
+    assert_eq!(admin.status(board.rest(), &format!("GET /ipfs/{private}")), 403);
+    assert_eq!(leftovers(&board).len(), 1);
 }

@@ -160,3 +160,28 @@ fn a_recursive_pin_goes_on_sharing_what_a_direct_pin_had_first() {
         assert_eq!(mark(board, &folder.root).is_null(), is_shared, "{place}");
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_request_shares_the_rest_of_a_direct_pin_until_it_ends() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    for (place, has_files) in [("alone", false), ("filed", true)] {
+        let folder = pin_root(&cluster, place, &["--public"]);
+        if has_files {
+            add(board, &folder, &[]);
+        }
+        let body = serde_json::json!({ "cid": folder.root }).to_string();
+        let answer = send(board.pinning(), "POST", "/pins", &[], Some(body.as_bytes())).unwrap();
+        let request: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+        if has_files {
+            let rounds = board.rounds("tree-update");
+            board.runs(&format!("rm {place}; removed --empty"));
+            becomes(true, || board.rounds("tree-update") > rounds);
+        }
+        becomes(true, || stranger.gets(&folder.file));
+        let path = format!("/pins/{}", request["requestid"].as_str().unwrap());
+        assert_eq!(send(board.pinning(), "DELETE", &path, &[], None).unwrap().status, 202);
+        assert_withheld(board, &stranger, &folder.file, place);
+    }
+}

@@ -1,5 +1,5 @@
 //! Random sequences in which one CID is only ever pinned directly, or kept as a file or folder. No step asks
-//! to publish more than its first block.
+//! to publish more than its first block for good.
 
 use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::dice::Dice;
@@ -29,7 +29,8 @@ const COMMANDS: [&str; 16] = [
     "pin import OLD/pinset-000001.ndjson",
 ];
 /// Half of the sequences have these too.
-const COMMON: [&str; 3] = ["add -r --chunker=size-2 FILE", "mv file ann", "rm file"];
+const COMMON: [&str; 4] = ["add -r --chunker=size-2 FILE", "mv file ann", "rm file", REQUEST];
+const REQUEST: &str = "request CID, and end that";
 
 /// On `--all`, a plain pin without a mark is shared as soon as no private file has its CID.
 /// A backup saves the pin of a common file that way.
@@ -41,6 +42,15 @@ fn could_publish_all(board: &Peer, cid: &str, was_common: bool) -> bool {
             Some(mark) => mark == "true",
             None => !was_common && board.does(&["ls", "--pins"]).contains(cid),
         }
+}
+
+/// Returns whether the pinning service has accepted the request.
+fn request_briefly(board: &Peer, cid: &str) -> bool {
+    let body = serde_json::json!({ "cid": cid }).to_string();
+    let answer = send(board.pinning(), "POST", "/pins", &[], Some(body.as_bytes())).expect("an answer");
+    let request: Value = serde_json::from_slice(&answer.body).expect("JSON");
+    let Some(id) = request["requestid"].as_str() else { return false };
+    send(board.pinning(), "DELETE", &format!("/pins/{id}"), &[], None).expect("an answer").status == 202
 }
 
 /// Returns how many commands succeeded.
@@ -70,6 +80,8 @@ fn try_sequence(mut dice: Dice) -> u64 {
         let is_done = if command == REPLACE {
             let call = format!("/api/v0/pin/update?arg={cid}&arg={}", cid_of(1));
             send(board.proxy(), "POST", &call, &[], None).expect("an answer").status == 200
+        } else if command == REQUEST {
+            request_briefly(board, &cid)
         } else {
             board.ctl(&Vec::from_iter(words.iter().map(String::as_str))).status.success()
         };

@@ -1,13 +1,16 @@
 //! A folder that a restore has left with its CID, but without all of its files.
 
+use super::ended_marks::mark;
 use super::gateway::home;
 use super::restoring::{back_up, catch_up, restore_up_to, status};
 use crate::support::cluster::Cluster;
 use crate::support::files::becomes;
+use crate::support::logins::Login;
 use crate::support::mirrors::parts_on;
-use serde_json::json;
+use serde_json::{json, Value};
 
-const FILES: [(&str, &str); 4] = [("a", "one"), ("in/b", "two"), ("in/c", "three"), ("in/z", "four")];
+pub(super) const FILES: [(&str, &str); 4] =
+    [("a", "one"), ("in/b", "two"), ("in/c", "three"), ("in/z", "four")];
 
 fn half_restored() -> Cluster {
     half_restored_after("")
@@ -15,6 +18,11 @@ fn half_restored() -> Cluster {
 
 /// `keeping` runs before the folder is deleted. If it makes the folder's pin stay, the restore takes no claim on that.
 fn half_restored_after(keeping: &str) -> Cluster {
+    half_restored_between(keeping, "")
+}
+
+/// `next` runs before the restore, with the folder's CID.
+fn half_restored_between(keeping: &str, next: &str) -> Cluster {
     let mut cluster = home(&json!({}));
     cluster.peers[0].split_batches();
     let board = &cluster.peers[0];
@@ -23,6 +31,7 @@ fn half_restored_after(keeping: &str) -> Cluster {
     becomes(!keeping.is_empty(), || {
         board.request("GET", &format!("/allocations/{folder}")).expect("an answer").0 == 200
     });
+    board.runs(&next.replace("CID", &folder));
     restore_up_to(board, &backup, "trip/in");
     assert!(!board.ctl(&["ls", "trip/in/z"]).status.success());
     cluster
@@ -161,4 +170,81 @@ fn another_restore_does_not_make_it_whole() {
     board.runs("restore --discard");
     becomes(200, || status(board, &present));
     assert_eq!(status(board, &missing), 404);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_whose_only_file_exceeds_a_quota_loses_its_cid() {
+    let cluster = Cluster::of(1);
+    let (board, trip) = (&cluster.peers[0], cluster.local("trip", &[("a", &"long".repeat(500))]));
+    board.does(&["mkdir", "docs"]);
+    let (folder, backup) = (board.does(&["add", "-Qr", "--into", "docs", &trip]), back_up(&cluster));
+    board.runs("rm docs/trip; removed --empty; quota docs 1kB");
+    board.refuses(&["restore", &backup], "would exceed the quota");
+    assert_ne!(board.does(&["ls", "--cid", "docs/trip"]), folder);
+}
+
+/// The entries of a list, as `pinfold restore` sends them.
+fn saved_entries(backup: &str) -> Vec<Value> {
+    let list = std::fs::read_to_string(format!("{backup}/pinset-000001.ndjson")).expect("a list");
+    let lines = list.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    let records = lines.flat_map(|line| line["tree"].as_array().cloned().unwrap_or_default());
+    records.map(|record| json!({ "record": record })).collect()
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_loses_its_cid_if_the_state_refuses_an_entry() {
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    let folder = board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]);
+    let mut entries = saved_entries(&back_up(&cluster));
+    board.runs("cp trip copy; rm trip; removed --empty");
+    board.wait_rounds("tree-update", 2);
+    // Only the commit finds that two entries of one batch have the same id.
+    let at = |name: &str| entries.iter().position(|saved| saved["record"]["entry"]["name"] == name).unwrap();
+    let (first, second) = (at("c"), at("z"));
+    entries[second]["record"]["entry"]["id"] = entries[first]["record"]["entry"]["id"].clone();
+    let body = String::from_iter([json!({})].iter().chain(&entries).map(|line| format!("{line}\n")));
+    Login::default().json(board, "POST /restore/tree", &body);
+    assert_eq!(board.names("trip/in"), ["b", "c"]);
+    assert_ne!(board.does(&["ls", "--cid", "trip"]), folder);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_copy_that_a_move_leaves_in_removed_is_not_whole() {
+    let cluster = half_restored_after("mkdir own; access own --others none; cp trip own");
+    let board = &cluster.peers[0];
+    let missing = board.does(&["ls", "--cid", "own/trip/in/z"]);
+    board
+        .runs("public --all; mkdir other; access other --others none; mv trip other; removed --restore trip");
+    catch_up(board, "later");
+    assert_eq!(status(board, &missing), 404);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn it_does_not_keep_the_mark_of_a_whole_copy_alive() {
+    let cluster = half_restored_between("cp trip copy", "public CID");
+    let board = &cluster.peers[0];
+    let [folder, missing] = ["copy", "copy/in/z"].map(|path| board.does(&["ls", "--cid", path]));
+    becomes(200, || status(board, &missing));
+    board.runs("mkdir own; access own --others none; mv copy own");
+    becomes(404, || status(board, &missing));
+    assert!(mark(board, &folder).is_null());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn its_own_mark_counts_once_it_is_whole() {
+    let cluster = half_restored_after("mkdir own; access own --others none; cp trip own");
+    let board = &cluster.peers[0];
+    let [folder, missing] = ["own/trip", "own/trip/in/z"].map(|path| board.does(&["ls", "--cid", path]));
+    board.does(&["public", &folder]);
+    let later = board.add_bytes("later", "later", &["--public"]);
+    becomes(200, || status(board, &later));
+    assert_eq!(status(board, &missing), 404);
+    board.does(&["restore", &cluster.local("backup", &[])]);
+    becomes(200, || status(board, &missing));
 }

@@ -19,7 +19,7 @@ const PLACES: [&str; 7] = ["trip", "trip/in", "moved", "moved/in", "copy", "copy
 const STOPPED: &str = "restore OLD, which stops";
 const REVIEW: &str = "the leader reviews the pins";
 /// An admin on the network sends the requests.
-const COMMANDS: [&str; 26] = [
+const COMMANDS: [&str; 30] = [
     STOPPED,
     STOPPED,
     STOPPED,
@@ -33,6 +33,10 @@ const COMMANDS: [&str; 26] = [
     "mv trip moved",
     "mv moved trip",
     "mv trip/in part",
+    "mv trip ann/gone",
+    "mkdir PLACE/new",
+    "pin rm --no-status CID",
+    "pin import OLD/pinset-000001.ndjson",
     "cp trip copy",
     "cp trip/in part",
     "rm PLACE",
@@ -128,6 +132,7 @@ impl Sequence<'_> {
         {
             board.does(&["rm", top]);
         }
+        board.ctl(&["rm", "ann/gone"]);
         board.runs(&format!("removed --empty; restore {}", self.backups[0]));
         for name in COMMON {
             assert_eq!(board.does(&["cat", &format!("trip/{name}")]), name);

@@ -2,7 +2,6 @@
 
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
-use pinfold_state::tree::direct_pins::is_deepened;
 use pinfold_state::tree::{Lookup as _, Tree, Viewer};
 use pinfold_state::{Pin, PinMode, PinReader};
 
@@ -22,7 +21,7 @@ pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin, publishes: bool) -> 
     }
     // `old` lacks the marks of other claims.
     let mark = PinReader::new(tree.0.clone()).get(&old.cid)?.and_then(|record| record.mark());
-    Ok((mark == Some(false) || is_deepened(tree, &old.cid)?).then(|| {
+    Ok((mark != Some(true)).then(|| {
         Error::conflict(here(
             "the cluster keeps all of this CID, so marking a direct pin would publish more than its first \
              block: `pinfold public CID` does that",

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::public::PublicChange;
-use crate::tree::direct_pins::confirming_depth;
+use crate::tree::direct_pins::{confirming_depth, depends_on_files, DeepClaim};
 use crate::tree::transfer::EntryRecord;
-use crate::{version, PinMode, PinRequest, RaiseVersion};
+use crate::{version, PinMode, PinRequest, RaiseVersion, RequestChange, RequestId};
 use cid::Cid;
 
 const DAG_PB: u64 = 0x70;
@@ -41,6 +41,19 @@ fn is_deepened(world: &World) -> bool {
     crate::tree::direct_pins::is_deepened(&world.tree, &root()).expect("readable")
 }
 
+fn confirm(world: &mut World, claim: DeepClaim) {
+    let op = confirming_depth(&world.tree, root(), claim).expect("readable");
+    world.apply(op);
+}
+
+fn request(world: &mut World, id: u64) {
+    let mut pin = Pin { mode: PinMode::Recursive, ..direct(None) };
+    pin.requests.push(PinRequest { id, ..PinRequest::own(&pin) });
+    let adding = RequestChange::Add { pin: Box::new(pin), instead_of: None };
+    world.command(Command::Request(adding)).expect("accepted");
+    confirm(world, DeepClaim::Request);
+}
+
 /// A public direct pin after these steps. Folder 19 is private.
 fn after(version: u16, steps: &str) -> World {
     let (mut world, mut last) = (with_direct_pin(version, Some(true)), 0);
@@ -72,7 +85,13 @@ fn after(version: u16, steps: &str) -> World {
                 world.command(Command::Public(marking)).expect("accepted");
             }
             "pin again" => world.pin(PinChange::Claim(vec![recursive(None)])),
-            "ask for all" => world.apply(confirming_depth(&world.tree, root()).expect("readable")),
+            "list as public" => world.pin(PinChange::PutMany(vec![recursive(Some(true))])),
+            "ask for all" => confirm(&mut world, DeepClaim::Pin),
+            "request" => request(&mut world, id),
+            "end" => {
+                let oldest = RequestId { cid: root(), id: record(&world).requests[0].id };
+                world.command(Command::Request(RequestChange::End(oldest))).expect("accepted");
+            }
             "unpin" => world.pin(PinChange::Remove(root())),
             other => panic!("there is no step {other}"),
         }
@@ -136,6 +155,33 @@ fn a_recursive_pin_of_common_content_is_an_ordinary_one() {
         let world = after(version, steps);
         assert_eq!((record(&world).mark(), is_deepened(&world)), (mark, false), "{steps}");
     }
+}
+
+#[test]
+fn a_request_shares_the_rest_of_a_direct_pin_only_while_it_lasts() {
+    for (steps, mark, is_withheld) in [
+        ("request", None, false),
+        ("request, end", None, true),
+        ("request, request, end", None, false),
+        ("request, end, request", None, false),
+        ("request, end, pin again", None, true),
+        ("request, common, delete", None, false),
+        ("request, ask for all, end", None, false),
+        ("request, end, list as public", Some(true), false),
+        ("request, unpin, request", None, false),
+        ("hide, request, end", Some(false), false),
+        ("common, request, delete", None, false),
+        ("common, request, delete, end", None, true),
+        ("common, request, end, delete", Some(false), false),
+        ("common, move to private, request", None, true),
+    ] {
+        let world = after(version::REQUESTED_DEPTH, steps);
+        let withholds = depends_on_files(&world.tree, &root()).expect("readable");
+        assert_eq!((record(&world).mark(), withholds), (mark, is_withheld), "{steps}");
+        assert_eq!(exported_mark(&world), mark.or(is_withheld.then_some(false)), "{steps}");
+    }
+    let world = after(version::UNFINISHED_FOLDERS, "request, end");
+    assert_eq!((record(&world).mark(), is_deepened(&world)), (Some(true), false));
 }
 
 #[test]
