@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::fs::File;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::os::unix::fs::FileExt as _;
 
@@ -131,6 +132,8 @@ pub fn pins(list: &File) -> impl Iterator<Item = Result<ListedContent>> + '_ {
 pub struct PinList {
     pub file: File,
     pub has_tree: bool,
+    /// Tells lists with different pins apart.
+    pub fingerprint: u64,
     /// The key of each pin, and its offset with the lowest bit set if it is direct. Sorted.
     index: Vec<(u64, u64)>,
 }
@@ -138,14 +141,15 @@ pub struct PinList {
 impl PinList {
     pub fn read(file: File) -> Result<PinList> {
         let mut index = Vec::new();
-        let mut has_tree = false;
+        let (mut has_tree, mut cids) = (false, DefaultHasher::new());
         for pin in pins(&file) {
             let pin = pin?;
+            pin.cid.to_bytes().hash(&mut cids);
             has_tree |= pin.has_tree;
             index.push((key(&pin.cid), pin.offset << 1 | u64::from(pin.mode == PinMode::Direct)));
         }
         index.sort_unstable();
-        Ok(PinList { file, has_tree, index })
+        Ok(PinList { file, has_tree, fingerprint: cids.finish(), index })
     }
 
     pub fn count(&self) -> u64 {

@@ -182,8 +182,21 @@ impl Claims {
         self.record = new;
     }
 
+    /// Ends the public marks that replaced claims have kept.
+    pub(super) fn unpublish_replaced(&mut self) {
+        for claim in self.record.requests.iter_mut().filter(|request| request.is_replaced()) {
+            if mark_in(&claim.metadata) == Some(true) {
+                claim.metadata.remove(PUBLIC_KEY);
+            }
+        }
+        if let Some(requests) = &mut self.shares.requests {
+            requests.public.take_if(|public| *public);
+        }
+    }
+
     /// Call this when a request makes a direct pin recursive. The pin's public mark was meant for one block.
     pub(super) fn deepen_for_request(&mut self) {
+        self.unpublish_replaced();
         let Some(pin) = self.shares.pin.as_mut().filter(|pin| pin.public != Some(false)) else { return };
         (pin.public, self.is_deepened, self.is_requested, self.is_direct_later) = (None, true, true, false);
         self.record.set_direct_later(false);
@@ -256,7 +269,9 @@ impl Claims {
         }
         let Some(copies) = self.shares.all().map(|share| share.copies).reduce(ReplicationFactors::highest)
         else {
-            if self.was_for_files || self.record.mark() == Some(false) {
+            let was_withheld =
+                self.is_deepened && !self.is_requested && txn.speaks(version::REQUESTED_DEPTH)?;
+            if self.was_for_files || was_withheld || self.record.mark() == Some(false) {
                 super::private_garbage::note(txn)?;
             }
             self.store_deepened(txn)?;

@@ -173,6 +173,13 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
         if txn.speaks(version::LASTING_MARKS)? {
             pin.keep_mark(claims.shares.pin.and_then(|old| old.public));
         }
+        // The mark of a replaced direct pin was meant for one block.
+        let deepens = claims.record.mode == PinMode::Direct
+            && claims.record.is_first_block_only()
+            && pin.mode == PinMode::Recursive;
+        if claims.is_indexed && deepens && txn.speaks(version::REQUESTED_DEPTH)? {
+            claims.unpublish_replaced();
+        }
         if claims.is_indexed {
             pin.keep_mark(claims.record.replaced_mark());
         }

@@ -15,12 +15,14 @@ use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
 use pinfold_base::types::{RemovedFile, RemovedPage};
 use pinfold_cluster::Principal;
-use pinfold_files::{Files, RemovedItem, SavedContent, SavedEntry, TreeRules};
+use pinfold_files::{ChangeKind, Files, RemovedItem, SavedContent, SavedEntry, TreeRules};
 use pinfold_state::tree::transfer::records_in;
 use pinfold_state::tree::REMOVED;
 use pinfold_state::{transfer, Pin};
 use std::collections::VecDeque;
 
+/// Most entries that the answer to an import names.
+const MAX_FAILURES: usize = 20;
 /// Results of a listing by default, and at most.
 const LIMITS: [usize; 2] = [100, 10_000];
 /// Bytes of memory for a result and its JSON.
@@ -134,12 +136,15 @@ impl Rest {
             Ok::<_, Error>(stream::iter(records_in(&object?)?).map(saved))
         });
         let report = files.import(rules.into(), entries.try_flatten().boxed()).await?;
-        if report.is_cut_off {
-            return Err(Error::invalid(
-                "the list ends in the middle of a folder, which now lacks files: import a complete list",
-            ));
-        }
-        answer(&serde_json::json!({ "restored": report.restored, "skipped": report.failed }))
+        let failures = Vec::from_iter(
+            report.changes.iter().filter(|change| change.kind == ChangeKind::Failed).take(MAX_FAILURES),
+        );
+        answer(&serde_json::json!({
+            "restored": report.restored,
+            "skipped": report.failed,
+            "failures": failures,
+            "released": report.released,
+        }))
     }
 }
 

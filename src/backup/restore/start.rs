@@ -17,7 +17,11 @@ use std::io::Cursor;
 fn restore_id(saved: Option<&SavedBackup>, options: &RestoreOptions) -> RestoreId {
     let snapshot = saved.and_then(|saved| saved.manifest.as_ref()).map(|manifest| &manifest.snapshot);
     let backup = snapshot.map(|snapshot| (&snapshot.cluster, snapshot.applied, snapshot.taken.unix_nanos()));
-    BuildHasherDefault::<DefaultHasher>::new().hash_one((backup, &options.only))
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    match saved.filter(|_| backup.is_none()) {
+        Some(saved) => hasher.hash_one((saved.list.fingerprint, &options.only)),
+        None => hasher.hash_one((backup, &options.only)),
+    }
 }
 
 /// The rules that say whose backup it is.

@@ -425,6 +425,7 @@ async fn restore_requests(service: &BackupService, line: &PendingLine, stored: &
         let pin = Box::new(Pin { requests: vec![request], ..stored.clone() });
         let change = RequestChange::Add { pin, instead_of: instead_of.take() };
         service.local.consensus().propose(Command::Request(change)).await?;
+        service.pins.request_depth(stored.cid).await?;
     }
     Ok(())
 }

@@ -115,7 +115,10 @@ impl TreeMerge {
 
     /// Repairs an existing file whose pin has no copy left by moving it to the restored pin.
     pub(super) async fn heal(&mut self, present: &Node, saved: &SavedEntry, path: &str) -> Result<()> {
-        let handovers = self.handovers(saved)?;
+        if present.is_bundled() && !present.is_folder() && present.keeper == saved.record.entry.keeper {
+            self.resume(present).await?;
+        }
+        let handovers = saved.record.handovers(&self.files.tree)?;
         let has_arrived = matches!(saved.content, SavedContent::Whole | SavedContent::Intact);
         // The holders of the saved pin have been sent its blocks.
         let saved_pin: Option<Cid> = saved.record.entry.keeper.map(|keeper| keeper.0);

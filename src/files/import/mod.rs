@@ -7,7 +7,7 @@
 //! | `claims` | the pins that keep restored entries |
 //! | `unfinished` | the restore's own claims, until the entries are back |
 //! | `half_restored` | folders whose entries have not all come back |
-//! | `loose_ends` | the pins that are settled when the merge ends |
+//! | `list_pins` | the pins of folders, when a list has no content |
 //! | `adoption` | a Kubo's files, which come without records |
 //! | `forecast` | the quotas in a preview |
 //! | `settings` | applying saved settings to existing entries |
@@ -21,7 +21,7 @@ mod adoption;
 mod claims;
 mod forecast;
 pub(crate) mod half_restored;
-mod loose_ends;
+mod list_pins;
 mod matching;
 mod queue;
 mod report;
@@ -130,7 +130,8 @@ struct FolderLevel {
     /// Whether the folder is hidden from the report's reader.
     is_hidden: bool,
     place: MergeTarget,
-    /// What [`TreeMerge::files_read`] will be after the folder's last file.
+    /// What [`TreeMerge::files_read`] will be after the last file of a folder that has a pin. Other folders may have
+    /// been in use while the list was written.
     files_end: u64,
     /// Files that need a numbered name. They are placed last, so that they cannot take a later record's name.
     deferred: Vec<SavedEntry>,
@@ -154,19 +155,13 @@ struct Destination {
     has_gap: bool,
     /// Whether the folder is being rebuilt exactly as saved, and so keeps its CID and modification time.
     rebuilds: bool,
+    /// Whether it may have that CID. A folder that exceeds a quota is not rebuilt, but has it until an entry arrives.
+    has_saved_cid: bool,
     /// Whether the folder is [unfinished](unfinished_folders) until this level ends.
     is_unfinished: bool,
     form: FolderForm,
     /// The folder is known not to be in an added entry.
     is_ordinary: bool,
-}
-
-impl Destination {
-    /// Whether the folder may have its saved CID. One that exceeds a quota is not rebuilt, but has that CID until its
-    /// first entry arrives.
-    fn has_saved_cid(&self) -> bool {
-        self.rebuilds || self.is_unfinished
-    }
 }
 
 struct TreeMerge {
@@ -188,7 +183,7 @@ struct TreeMerge {
     quotas: Vec<(Op, MergeChange)>,
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
     forecast: forecast::QuotaForecast,
-    loose_ends: loose_ends::LooseEnds,
+    list_pins: list_pins::ListPins,
     /// How many records of files have been read.
     files_read: u64,
 }
@@ -217,7 +212,7 @@ impl Files {
             quotas: Vec::new(),
             moves: Vec::new(),
             forecast: forecast::QuotaForecast::default(),
-            loose_ends: loose_ends::LooseEnds::default(),
+            list_pins: HashMap::new(),
             files_read: 0,
         });
         while let Some(saved) = entries.try_next().await? {
@@ -255,6 +250,7 @@ impl TreeMerge {
                 deferred: Vec::new(),
             });
         }
+        self.note_list_pin(&saved)?;
         self.adapt(&mut saved.record);
         self.apply_later_restrictions(&mut saved.record)?;
         if let Some(origin) = saved.record.entry.origin.as_deref().filter(|_| !self.has_shared_origin) {
@@ -313,7 +309,7 @@ impl TreeMerge {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
             _ => joined(&parent.path, &entry.name),
         };
-        let (is_folder, name) = (entry.is_folder(), entry.name.clone());
+        let (is_folder, name, pin) = (entry.is_folder(), entry.name.clone(), list_pins::folder_pin(entry));
         let mut level = FolderLevel {
             saved_id: entry.id,
             path,
@@ -321,13 +317,20 @@ impl TreeMerge {
             is_added: parent.is_added || entry.own_pin().is_some() && *claim != Claim::Ordinary,
             is_hidden,
             place: MergeTarget::Skipped,
-            files_end: if saved.is_ancestor { 0 } else { files_read.saturating_add(entry.files()) },
+            files_end: if saved.is_ancestor || pin.is_none() {
+                0
+            } else {
+                files_read.saturating_add(entry.files())
+            },
             deferred: Vec::new(),
         };
-        if !matches!(parent.place, MergeTarget::Skipped) {
+        if matches!(parent.place, MergeTarget::Skipped) {
+            self.queue.failed_pins.extend(pin);
+        } else {
             match Box::pin(self.place(saved, &mut level, may_defer)).await {
                 Err(error) if error.kind().is_deterministic() => {
                     self.queue.fail(level.path.clone(), &error);
+                    self.queue.failed_pins.extend(pin);
                     self.note_gap(&name).await?;
                 }
                 placed => placed?,
@@ -349,7 +352,8 @@ impl TreeMerge {
         if let Some(left) =
             known.as_ref().filter(|known| twin.as_ref().is_none_or(|twin| twin.id != known.node.id))
         {
-            self.leave_behind(&left.node).await?;
+            let noting = self.files.leaving_behind(&left.node)?;
+            self.queue.push(Vec::from_iter(noting), None).await?;
         }
         let has_moved = |known: &&NodePath| {
             let is_in_place =
@@ -395,6 +399,9 @@ impl TreeMerge {
             return match known {
                 Some(known) if !entry.is_folder() => self.heal(&known.node, &saved, &level.path).await,
                 known => {
+                    if let Some(known) = &known {
+                        self.finish_moved(&known.node, &saved).await?;
+                    }
                     level.place = MergeTarget::Vacant(Box::new(stand_in(saved, known.as_ref())));
                     Ok(())
                 }
@@ -470,7 +477,7 @@ impl TreeMerge {
         name: Name,
         mut change: MergeChange,
     ) -> Result<Destination> {
-        let handovers = self.handovers(&saved)?;
+        let handovers = saved.record.handovers(&self.files.tree)?;
         let mut ops = self.claim(&mut saved).await?;
         if !saved.record.entry.is_folder() {
             self.foresee(&saved.record.entry)?;
@@ -499,23 +506,26 @@ impl TreeMerge {
             // Quotas are not checked while a folder is rebuilt.
             rebuilds &= !entry.is_folder() || self.fits(entry.size, to).await?;
         }
+        let finishes_last = self.finishes_last(entry)?;
         let is_unfinished = entry.is_folder()
-            && entry.content.is_some()
+            && entry.keeper.is_some()
             && self.files.tree.speaks(version::UNFINISHED_FOLDERS)?;
-        ops.extend(is_unfinished.then_some(Op::Unfinished(entry.id, true)));
+        ops.extend((is_unfinished || finishes_last).then_some(Op::Unfinished(entry.id, true)));
         ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
         let is_public = record.claim.added().is_some_and(|added| mark_in(&added.metadata) == Some(true));
         if is_public {
             ops.extend(self.files.tree.noting_shared(entry.cid().as_ref().map(mark_id))?);
         }
-        self.queue.place(to, name, ops, change).await?;
+        self.queue.place((to, name), list_pins::folder_pin(entry), ops, change).await?;
+        rebuilds |= self.level().is_removed;
         Ok(Destination {
             id: entry.id,
             access: if to.id == ROOT { entry.access().cloned() } else { to.access.clone() },
             is_new: true,
             has_gap: false,
-            rebuilds: rebuilds || self.level().is_removed,
-            is_unfinished,
+            rebuilds,
+            has_saved_cid: rebuilds || entry.content.is_some(),
+            is_unfinished: is_unfinished && !finishes_last,
             form: entry.as_folder().map(|folder| folder.form).unwrap_or_default(),
             is_ordinary: true,
         })
@@ -555,7 +565,7 @@ impl TreeMerge {
             ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
             self.files.end_marks(&node).await?;
         }
-        self.queue.place(to, name, ops, change).await?;
+        self.queue.place((to, name), list_pins::folder_pin(&saved.record.entry), ops, change).await?;
         if node.is_folder() {
             self.queue.flush().await?;
         }
@@ -570,19 +580,17 @@ impl TreeMerge {
                 _ => None,
             };
             let has_saved_cid = present.content.is_some() && present.content == saved.record.entry.content;
-            let has_saved_pin =
-                saved.record.entry.content.is_some() && present.keeper == saved.record.entry.keeper;
-            let is_same = has_saved_cid || present.content.is_none() && has_saved_pin;
+            let is_same =
+                has_saved_cid || present.content.is_none() && present.keeper == saved.record.entry.keeper;
             let fills_it = is_same && !saved.is_ancestor && !saved.record.half_restored;
-            let is_unfinished = fills_it && unfinished_folders::contains(&self.files.tree, present)?;
-            self.queue
-                .push(Vec::from_iter(is_unfinished.then_some(Op::Unfinished(present.id, true))), None)
-                .await?;
+            let is_unfinished = fills_it && self.resume(present).await?;
+            let rebuilds = level.is_removed || has_saved_cid;
             level.place = MergeTarget::At(Destination {
                 id: present.id,
                 access: folder.access.clone().or(above),
                 // An earlier restore may have been interrupted in this folder.
-                rebuilds: level.is_removed || has_saved_cid,
+                rebuilds,
+                has_saved_cid: rebuilds,
                 is_unfinished,
                 form: folder.form,
                 ..Destination::default()
@@ -600,12 +608,32 @@ impl TreeMerge {
         self.heal(present, saved, &level.path).await
     }
 
+    /// Continues an entry that an earlier run may have left unfinished. Returns whether its level has to finish it.
+    async fn resume(&mut self, present: &Node) -> Result<bool> {
+        if !unfinished_folders::contains(&self.files.tree, present)? {
+            return Ok(false);
+        }
+        self.queue.push(vec![Op::Unfinished(present.id, true)], None).await?;
+        Ok(!self.finishes_last(present)?)
+    }
+
+    /// Finishes a folder that had all of its files when an earlier run stopped, and has been moved since.
+    async fn finish_moved(&mut self, present: &Node, saved: &SavedEntry) -> Result<()> {
+        let entry = &saved.record.entry;
+        let is_whole = (present.keeper, present.content, present.files())
+            == (entry.keeper, entry.content, entry.files());
+        if is_whole && !saved.is_ancestor && !saved.record.half_restored && self.resume(present).await? {
+            self.queue.push(vec![Op::Unfinished(present.id, false)], None).await?;
+        }
+        Ok(())
+    }
+
     /// Marks the innermost folder as modified: an entry was left out, so its saved CID no longer matches.
     async fn note_gap(&mut self, name: &str) -> Result<()> {
         let tree = self.files.tree.clone();
         let level = self.level();
         let MergeTarget::At(to) = &mut level.place else { return Ok(()) };
-        if to.has_gap || !to.has_saved_cid() || level.is_removed && !tree.speaks(version::DEEPENED_PINS)? {
+        if to.has_gap || !to.has_saved_cid || level.is_removed && !tree.speaks(version::DEEPENED_PINS)? {
             return Ok(());
         }
         // An existing folder with that CID has the entry, unless an earlier restore has stopped in it.
@@ -618,13 +646,20 @@ impl TreeMerge {
     }
 
     async fn finish(mut self: Box<Self>) -> Result<TreeReport> {
-        let mut is_cut_off = false;
+        let mut cut_off = None;
         for level in self.levels.iter_mut().filter(|level| self.files_read < level.files_end) {
-            is_cut_off = true;
+            (cut_off, self.queue.hides_names) = (Some(level.path.clone()), level.is_hidden);
             // The folder stays unfinished, so that a whole list can continue it.
             if let MergeTarget::At(to) = &mut level.place {
                 to.is_unfinished = false;
             }
+        }
+        let is_whole = cut_off.is_none();
+        if let Some(path) = cut_off {
+            self.queue.fail(
+                path,
+                &Error::invalid("the list ends in the middle of this folder: use a complete list"),
+            );
         }
         self.close_levels(0).await?;
         self.queue.hides_names = false;
@@ -632,9 +667,7 @@ impl TreeMerge {
             self.queue.push(vec![quota], Some(change)).await?;
         }
         self.queue.flush().await?;
-        if !self.rules.dry_run && !is_cut_off && !self.queue.has_failures() {
-            Box::pin(self.settle_pins()).await?;
-        }
+        let released = if is_whole { Box::pin(self.settle_list_pins()).await? } else { 0 };
         let mut moves = std::mem::take(&mut self.moves);
         for former in moves.iter_mut().flat_map(|(_, places)| places) {
             former.folder = self.present_id(former.folder);
@@ -647,7 +680,7 @@ impl TreeMerge {
         Ok(TreeReport {
             folders: self.folders.into_iter().collect(),
             has_shared_origin: self.has_shared_origin,
-            is_cut_off,
+            released,
             ..self.queue.finish().await?
         })
     }

@@ -3,6 +3,7 @@
 use super::half_restored::dropping_cid;
 use super::{ChangeKind, Destination, MergeChange, TreeReport};
 use crate::Files;
+use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_state::tree::{EntryId, Lookup as _, Op, OpBatch};
@@ -12,6 +13,12 @@ use std::collections::{HashMap, HashSet};
 const MAX_LISTED: usize = 100_000;
 const MAX_LISTED_BRIEFLY: usize = 500;
 
+struct PlacedEntry {
+    /// Its folder and the key of its name, if that folder's CID lists it.
+    listed_as: Option<(EntryId, Vec<u8>)>,
+    pin: Option<Cid>,
+}
+
 pub(super) struct CommitQueue {
     files: Files,
     batch: OpBatch,
@@ -19,8 +26,10 @@ pub(super) struct CommitQueue {
     items: Vec<(usize, Option<MergeChange>)>,
     /// Names that the batch uses, which the tree does not show yet.
     names: HashSet<(EntryId, Vec<u8>)>,
-    /// For the items that a folder's saved CID lists: that folder, and the key of the name.
-    listed: HashMap<usize, (EntryId, Vec<u8>)>,
+    /// The items that put an entry into a folder.
+    placed: HashMap<usize, PlacedEntry>,
+    /// The pins of folders of which an entry has not come back.
+    pub(super) failed_pins: HashSet<Cid>,
     is_dry_run: bool,
     has_committed: bool,
     report: TreeReport,
@@ -31,14 +40,15 @@ pub(super) struct CommitQueue {
 
 impl CommitQueue {
     pub(super) fn new(files: Files, is_dry_run: bool, is_brief: bool) -> CommitQueue {
-        let (batch, items, names, listed, report) = Default::default();
+        let (batch, items, names, placed, failed_pins, report) = Default::default();
         let max_listed = if is_brief { MAX_LISTED_BRIEFLY } else { MAX_LISTED };
         CommitQueue {
             files,
             batch,
             items,
             names,
-            listed,
+            placed,
+            failed_pins,
             is_dry_run,
             has_committed: false,
             report,
@@ -50,14 +60,13 @@ impl CommitQueue {
     /// Queues the operations that put an entry into a folder.
     pub(super) async fn place(
         &mut self,
-        to: &Destination,
-        name: Name,
+        (to, name): (&Destination, Name),
+        pin: Option<Cid>,
         ops: Vec<Op>,
         change: MergeChange,
     ) -> Result<()> {
-        if to.has_saved_cid() {
-            self.listed.insert(self.items.len(), (to.id, name.key.clone()));
-        }
+        let listed_as = to.has_saved_cid.then(|| (to.id, name.key.clone()));
+        self.placed.insert(self.items.len(), PlacedEntry { listed_as, pin });
         self.names.insert((to.id, name.key));
         self.push(ops, Some(change)).await
     }
@@ -87,10 +96,6 @@ impl CommitQueue {
         self.report_change(MergeChange::failed(path, error));
     }
 
-    pub(super) fn has_failures(&self) -> bool {
-        self.report.failed > 0
-    }
-
     pub(super) fn count_skipped(&mut self) {
         self.report.skipped += 1;
     }
@@ -113,15 +118,17 @@ impl CommitQueue {
         let (sizes, changes): (Vec<_>, Vec<_>) = items.into_iter().unzip();
         let ops = if self.is_dry_run { Vec::new() } else { ops };
         self.has_committed |= !ops.is_empty();
-        let (listed, tree) = (std::mem::take(&mut self.listed), &self.files.tree);
+        let (placed, tree) = (std::mem::take(&mut self.placed), &self.files.tree);
         // The folder loses its CID at once, because a later item may say that it is finished.
-        let noting_gap = |index| match listed.get(&index) {
+        let noting_gap = |index| match placed.get(&index).and_then(|entry| entry.listed_as.as_ref()) {
             Some((folder, key)) if tree.child(*folder, key)?.is_none() => {
                 Ok(tree.node(*folder)?.filter(|folder| folder.content.is_some()).as_ref().map(dropping_cid))
             }
             _ => Ok(None),
         };
         let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
+        let refused = placed.iter().filter(|(index, _)| refusals[**index].is_some());
+        self.failed_pins.extend(refused.filter_map(|(_, entry)| entry.pin));
         for (change, refusal) in changes.into_iter().zip(refusals) {
             match (change, refusal) {
                 (Some(change), None) => self.record(change),

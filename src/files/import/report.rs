@@ -25,9 +25,8 @@ pub struct TreeReport {
     /// Whether an item in Removed came from a folder that is public, linked or offered now.
     #[serde(default)]
     pub has_shared_origin: bool,
-    /// Whether the entries have ended before the last file of a folder.
-    #[serde(skip)]
-    pub is_cut_off: bool,
+    /// The imported pins of folders that were ended, because no entry needs them.
+    pub released: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

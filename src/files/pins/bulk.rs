@@ -396,7 +396,7 @@ impl FileService {
                 continue;
             }
             // This cluster has pruned the folder, so its entries get other pins. This one has files that are gone or private.
-            if is_for_files && new && pin.mark().is_none() && files.tree.bundle(&cid)?.pin.0 != cid {
+            if is_for_files && new && !options.is_public() && files.tree.bundle(&cid)?.pin.0 != cid {
                 pin.set_mark(Some(false));
             }
             let listed =
@@ -605,7 +605,9 @@ impl CheckedBatch {
 fn keep_existing(old: &Pin, wanted: &Pin) -> Pin {
     let expire_at = if wanted.expire_at.is_zero() { Timestamp::ZERO } else { old.expire_at };
     let name = if old.name.is_empty() { &wanted.name } else { &old.name };
-    Pin { name: name.clone(), expire_at, only_requested: false, ..old.clone() }
+    // With the time of the files' pin, a new plain pin would pass for one that an import has made for them.
+    let timestamp = if old.only_requested { Timestamp::now() } else { old.timestamp };
+    Pin { name: name.clone(), expire_at, timestamp, only_requested: false, ..old.clone() }
 }
 
 enum PinDecision {

@@ -22,7 +22,7 @@ impl PinService {
     }
 
     /// Call this once a CID has a new request.
-    pub(super) async fn request_depth(&self, cid: Cid) -> Result<()> {
+    pub async fn request_depth(&self, cid: Cid) -> Result<()> {
         if direct_pins::depends_on_files(&self.local.tree(), &cid)? {
             self.commit_depth(cid, DeepClaim::Request).await?;
         }

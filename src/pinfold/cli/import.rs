@@ -9,6 +9,7 @@ use super::pinning::PinWords;
 use super::text::pin as pin_text;
 use super::{commands, service_import};
 use pinfold_base::log::plain;
+use pinfold_base::text::counted;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::form::body_from;
 use pinfold_client::output::Encoding;
@@ -27,7 +28,7 @@ const STDIN: &str = "-";
 /// Runs `pin import`.
 ///
 /// # Errors
-/// [`Failure::Found`] when lines were refused, after they were printed.
+/// [`Failure::Found`] when lines or entries were refused, after they were printed.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
     let (mut query, words) = (Query::default(), PinWords::from(args));
     words.put(&mut query)?;
@@ -77,9 +78,7 @@ fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_o
         return pinned;
     }
     if end.is_some() {
-        let done = send_tree(ctl, "/tree", file, name)?;
-        let (restored, skipped) = (&done["restored"], &done["skipped"]);
-        writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} without their pin")?;
+        print_tree(&send_tree(ctl, "/tree", file, name)?)?;
     } else if !has_options && has_versions(&mut file).map_err(failed)? {
         match send_tree(ctl, "/tree?convert=true&versions=true", file, name) {
             Ok(done) => writeln!(io::stderr(), "files and folders: {} made from versions", done["restored"])?,
@@ -91,6 +90,30 @@ fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_o
         }
     }
     pinned
+}
+
+/// # Errors
+/// [`Failure::Found`] if an entry has not come back.
+fn print_tree(done: &serde_json::Value) -> Outcome {
+    let (restored, skipped) = (&done["restored"], &done["skipped"]);
+    writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} failed")?;
+    if let Some(released) = done["released"].as_u64().filter(|released| *released > 0) {
+        writeln!(
+            io::stderr(),
+            "{} not kept: those folders have changed here since the list was made, and their files have other pins",
+            counted(released, "folder pin")
+        )?;
+    }
+    let failures = done["failures"].as_array().map_or(&[][..], Vec::as_slice);
+    for failure in failures {
+        let [path, why] = ["path", "detail"].map(|field| plain(failure[field].as_str().unwrap_or_default()));
+        writeln!(io::stderr(), "not restored: {path}: {why}")?;
+    }
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Found)
+    }
 }
 
 fn send_tree(ctl: &Ctl<'_>, path: &str, mut file: File, name: &str) -> Outcome<serde_json::Value> {

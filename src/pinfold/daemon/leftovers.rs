@@ -18,9 +18,28 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-/// An empty file, for which even a full disk has room. It moves with the data.
+/// An empty file, so that it needs no free block. It moves with the data.
 const UNRECORDED: &str = "leftovers-unrecorded";
 const PINS_STAY: &str = "cannot record what this peer has pinned, so that stays pinned in IPFS";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// At the next start. It is the last chance, so it does not pass over a failed read.
+    Postponed,
+}
+
+impl Attempt {
+    /// Returns the errors after which another attempt may succeed, and only logs the others.
+    fn or_warn(self, done: Result<()>, what: impl Display) -> Result<()> {
+        let Err(error) = done else { return Ok(()) };
+        if error.kind() == Kind::Full || error.kind() == Kind::Io && self == Attempt::Postponed {
+            return Err(error);
+        }
+        log::warn!(target: "service", "{what}: {error}");
+        Ok(())
+    }
+}
 
 /// For a peer that has just stopped. Blocks.
 pub(super) fn record(
@@ -33,7 +52,11 @@ pub(super) fn record(
     // A superseded board may have lacked the majority needed to apply the end of its log.
     let last = status.superseded.is_none().then(|| state.applied());
     let former = FormerCluster { cluster_id: status.cluster_id, raft_id: status.raft_id, last, covered_by };
-    postpone_if_full(data, keep_vault(folder, data).and_then(|()| list(folder, data, state, former)))
+    postpone_if_full(
+        data,
+        keep_vault(folder, data, Attempt::First)
+            .and_then(|()| list(folder, data, state, former, Attempt::First)),
+    )
 }
 
 /// The same for data that is not open, and may be missing or damaged.
@@ -43,24 +66,28 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) -> Result<()> {
     }
     // The rotation may delete older data.
     record_postponed(folder, data)?;
-    postpone_if_full(data, read_and_list(folder, data, true))
+    postpone_if_full(data, read_and_list(folder, data, Attempt::First))
 }
 
 /// Records the data that was last set aside, if it has a marker. Call this before the next cluster starts. Blocks.
 ///
 /// # Errors
-/// [`Kind::Full`] if there is still no room.
+/// [`Kind::Full`] if there is still no room, and [`Kind::Io`] if the data cannot be read.
 pub(super) fn record_postponed(folder: &PeerFolder, data: &Path) -> Result<()> {
     let old = rotate::old_name(data, 0);
     if !lookup::exists(&old.join(UNRECORDED))? {
         return Ok(());
     }
-    or_warn(read_and_list(folder, &old, false), PINS_STAY).map_err(|_| {
+    let recorded = read_and_list(folder, &old, Attempt::Postponed);
+    rotate::release_space(&old);
+    Attempt::Postponed.or_warn(recorded, "cannot record this peer's former pins, nor which of them were private").map_err(|error| {
+        let (old, kind) = (old.display(), error.kind());
+        let fix = if kind == Kind::Full { "free some space" } else { "check the disk" };
         Error::new(
-            Kind::Full,
+            kind,
             format!(
-                "the disk is too full to record which content was private in {}: free some space, then try again",
-                old.display()
+                "cannot record which content was private in {old} ({error}): {fix}, or delete that folder, after which \
+                 users can read that content by its CID"
             ),
         )
     })?;
@@ -69,11 +96,12 @@ pub(super) fn record_postponed(folder: &PeerFolder, data: &Path) -> Result<()> {
 
 fn postpone_if_full(data: &Path, recorded: Result<()>) -> Result<()> {
     let marker = data.join(UNRECORDED);
-    if or_warn(recorded, PINS_STAY).is_ok() {
+    if Attempt::First.or_warn(recorded, PINS_STAY).is_ok() {
         // A join that fails puts the data back with its marker.
         return durable::remove(&marker);
     }
-    std::fs::File::create(&marker).context(format!("cannot set {} aside", data.display()))?;
+    std::fs::File::create(&marker)
+        .context(format!("cannot set {} aside until a file on its disk is deleted", data.display()))?;
     durable::sync_folder(data)?;
     log::warn!(
         target: "service",
@@ -83,21 +111,11 @@ fn postpone_if_full(data: &Path, recorded: Result<()>) -> Result<()> {
     Ok(())
 }
 
-/// Returns a lack of space, and only logs any other failure.
-fn or_warn(done: Result<()>, what: impl Display) -> Result<()> {
-    match done {
-        Err(error) if error.kind() != Kind::Full => log::warn!(target: "service", "{what}: {error}"),
-        done => return done,
-    }
-    Ok(())
-}
-
-/// With `knows_end`, the data shows where this board's log has ended. Why a board has stopped is not known later.
-fn read_and_list(folder: &PeerFolder, data: &Path, knows_end: bool) -> Result<()> {
+fn read_and_list(folder: &PeerFolder, data: &Path, attempt: Attempt) -> Result<()> {
     if store::recover::size(data, &StoreOptions::default())?.is_none() {
         return Ok(());
     }
-    keep_vault(folder, data)?;
+    keep_vault(folder, data, attempt)?;
     let own = store::open(data)?.0.incarnation();
     let state = replayed(data)?;
     let members = StateMachine::open(state.clone())?.members();
@@ -107,15 +125,22 @@ fn read_and_list(folder: &PeerFolder, data: &Path, knows_end: bool) -> Result<()
         cluster_id: own.cluster_id,
         raft_id: own.raft_id,
         // A sole voter's data may be an older copy, whose later entries are in no other log.
-        last: (knows_end && !is_sole_voter).then(|| state.applied()),
+        // Postponed data may be that of a superseded board.
+        last: (attempt == Attempt::First && !is_sole_voter).then(|| state.applied()),
         covered_by: None,
     };
-    list(folder, data, &state, former)
+    list(folder, data, &state, former, attempt)
 }
 
-fn list(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, former: FormerCluster) -> Result<()> {
+fn list(
+    folder: &PeerFolder,
+    data: &Path,
+    state: &Arc<dyn StateStore>,
+    former: FormerCluster,
+    attempt: Attempt,
+) -> Result<()> {
     let tree = Tree(state.clone());
-    or_warn(
+    attempt.or_warn(
         PrivateContentList::in_folder(folder.path()).record(&tree),
         "cannot record which content was private, so the next cluster's users can read it by its CID",
     )?;
@@ -124,9 +149,9 @@ fn list(folder: &PeerFolder, data: &Path, state: &Arc<dyn StateStore>, former: F
 }
 
 /// The next cluster deletes the secrets that it does not know, such as the keys of names and sources.
-fn keep_vault(folder: &PeerFolder, data: &Path) -> Result<()> {
+fn keep_vault(folder: &PeerFolder, data: &Path, attempt: Attempt) -> Result<()> {
     let copied = lookup::read_if_present(&folder.path().join(VAULT_FILE)).and_then(|secrets| {
         secrets.map_or(Ok(()), |secrets| durable::write_private(&data.join(VAULT_FILE), &secrets))
     });
-    or_warn(copied, format!("cannot keep a copy of {VAULT_FILE} with the former cluster's data"))
+    attempt.or_warn(copied, format!("cannot keep a copy of {VAULT_FILE} with the former cluster's data"))
 }

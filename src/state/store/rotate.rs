@@ -67,6 +67,11 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
     Ok(Some(newest))
 }
 
+/// Frees the space that former data has reserved again by being opened.
+pub fn release_space(old: &Path) {
+    super::lmdb::release(old);
+}
+
 /// Whether earlier data of `dir` has been moved aside.
 pub fn has_old(dir: &Path) -> Result<bool> {
     lookup::exists(&old_name(dir, 0))

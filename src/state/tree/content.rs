@@ -374,6 +374,8 @@ impl TreeEditor<'_> {
         self.mark_pins_dirty(&node, true);
         if node.is_folder() {
             self.txn.replace(rows::split_folder(node.id), None)?;
+        }
+        if node.is_folder() || node.is_bundled() {
             self.forget_unfinished(&node)?;
         }
         Ok(())

@@ -65,6 +65,11 @@ impl EntryRecord {
         }
     }
 
+    /// Whether it says when its pins were made, as exports do from 0.12 on.
+    pub fn has_pin_times(&self) -> bool {
+        !self.pinned.is_empty()
+    }
+
     /// Clears the entry's references to pins that do not exist. Returns false for a file that is left without
     /// content.
     pub fn drop_missing_pins(&mut self, tree: &Tree) -> Result<bool> {

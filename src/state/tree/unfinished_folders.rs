@@ -1,7 +1,8 @@
 //! The folders that a restore or an import has created with their saved CIDs, and has not filled yet.
 //!
 //! Each has a row from the command that creates it until its last entry is back, so a stop at any point leaves the row. The
-//! row holds the time of the last run that has reached the folder.
+//! row holds the time of the last run that has reached the folder. The import of a list may also record a file, for the
+//! sake of its pin.
 
 use super::apply::TreeEditor;
 use super::{deleted_files, rows, Entry, EntryId, Lookup, RestoreLookup as _};

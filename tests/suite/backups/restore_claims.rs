@@ -134,3 +134,23 @@ fn a_file_is_hidden_before_it_is_claimed() {
         403
     );
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn another_backup_without_a_manifest_does_not_end_a_stopped_restore() {
+    let mut cluster = Cluster::of(1);
+    cluster.peers[0].split_batches();
+    let peer = &cluster.peers[0];
+    let [(first, cid), (second, _)] = ["first", "second"].map(|name| {
+        let (cid, backup) = (peer.put(name, name), cluster.local(name, &[]));
+        peer.runs(&format!("backup --content {backup}; rm {name}; removed --empty"));
+        assert!(!survives_a_collection(peer, &cid));
+        std::fs::rename(format!("{backup}/pinset-000001.ndjson"), format!("{backup}/copy.ndjson")).unwrap();
+        (format!("{backup}/copy.ndjson"), cid)
+    });
+    for commits in (1..).take_while(|_| !survives_a_collection(peer, &cid)) {
+        peer.stopping_after(commits, || peer.refuses(&["restore", &first], "PINFOLD_TEST_COMMITS"));
+    }
+    peer.does(&["restore", &second]);
+    assert_eq!(peer.does(&["restore", "--discard"]), "discarded 1 unfinished restore");
+}

@@ -380,16 +380,26 @@ fn a_board_that_was_too_full_records_its_private_files_at_the_next_start() {
     let private = board.put("ann/diary", "private");
     board.stop();
     disk.fill_to(0);
+    std::fs::write(tmp.path().join("empty"), "[]").unwrap();
+    let import = board.ctl(&["state", "import", "-f", tmp.path().join("empty").to_str().unwrap()]);
+    assert_eq!(import.status.code(), Some(9), "{import:?}");
     board.runs("state cleanup -f");
     // The former data has given up its reserve.
     disk.fill_to(0);
     board.spawn(&["daemon"]);
     assert_eq!(board.wait_end().0.code(), Some(9), "{}", board.log());
     disk.make_room();
+    let old = board.folder.join("raft.old.0");
+    let failed = testkit::unreadable::while_unreadable(&old.join("state"), || board.ctl(&["daemon"]));
+    assert!(String::from_utf8_lossy(&failed.stderr).contains("check the disk"), "{failed:?}");
     board.start(&["daemon"]);
     let admin = board.add_user("bea", &[]);
     becomes(false, || board.folder.join("private-content.ndjson").exists());
     assert!(board.stores(&private));
     assert_eq!(admin.status(board.rest(), &format!("GET /ipfs/{private}")), 403);
     assert_eq!(leftovers(&board).len(), 1);
+    board.stop();
+    let free = disk.free();
+    std::fs::remove_dir_all(old).unwrap();
+    assert!(disk.free() - free < 1 << 20, "the former data keeps no reserve");
 }

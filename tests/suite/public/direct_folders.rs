@@ -21,6 +21,21 @@ fn pin_root(cluster: &Cluster, place: &str, flags: &[&str]) -> Folder {
     Folder { path, root, file: board.add_bytes("file", &files[0].1, &["--no-pin"]) }
 }
 
+/// Returns the request's id.
+pub(super) fn request(board: &Peer, cid: &str) -> String {
+    let body = serde_json::json!({ "cid": cid }).to_string();
+    let answer = send(board.pinning(), "POST", "/pins", &[], Some(body.as_bytes())).expect("an answer");
+    let request: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+    request["requestid"].as_str().expect("an id").to_owned()
+}
+
+pub(super) fn end_request(board: &Peer, id: &str) {
+    assert_eq!(
+        send(board.pinning(), "DELETE", &format!("/pins/{id}"), &[], None).expect("an answer").status,
+        202
+    );
+}
+
 fn add(board: &Peer, folder: &Folder, flags: &[&str]) {
     board.does(&[&["add", "-r", &folder.path], flags].concat());
 }
@@ -171,17 +186,68 @@ fn a_request_shares_the_rest_of_a_direct_pin_until_it_ends() {
         if has_files {
             add(board, &folder, &[]);
         }
-        let body = serde_json::json!({ "cid": folder.root }).to_string();
-        let answer = send(board.pinning(), "POST", "/pins", &[], Some(body.as_bytes())).unwrap();
-        let request: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+        let id = request(board, &folder.root);
         if has_files {
             let rounds = board.rounds("tree-update");
             board.runs(&format!("rm {place}; removed --empty"));
             becomes(true, || board.rounds("tree-update") > rounds);
         }
         becomes(true, || stranger.gets(&folder.file));
-        let path = format!("/pins/{}", request["requestid"].as_str().unwrap());
-        assert_eq!(send(board.pinning(), "DELETE", &path, &[], None).unwrap().status, 202);
+        end_request(board, &id);
         assert_withheld(board, &stranger, &folder.file, place);
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_keeps_a_request_and_a_direct_pin_apart() {
+    let (cluster, stranger) = public_board("--all");
+    let (board, folder) = (&cluster.peers[0], pin_root(&cluster, "folder", &[]));
+    let [alone, requested] = ["alone", "requested"].map(|name| cluster.local(name, &[]));
+    board.does(&["backup", "--content", &alone]);
+    let id = request(board, &folder.root);
+    board.does(&["backup", "--content", &requested]);
+    end_request(board, &id);
+    board.does(&["restore", &requested]);
+    becomes(true, || stranger.gets(&folder.file));
+    end_request(board, &id);
+    board.does(&["pin", "rm", &folder.root]);
+    assert_withheld(board, &stranger, &folder.file, "an unpin");
+    request(board, &folder.root);
+    board.refuses(&["restore", &alone], "once the request has ended");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_mark_of_a_replaced_direct_pin_covers_one_block() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    for place in ["requested", "listed"] {
+        let folder = pin_root(&cluster, place, &["--public"]);
+        let call = format!("/api/v0/pin/update?arg={}&arg={}", folder.root, cid_of(1));
+        assert_eq!(send(board.proxy(), "POST", &call, &[], None).unwrap().status, 200);
+        if place == "requested" {
+            request(board, &folder.root);
+        } else {
+            let list = cluster.local("lists", &[("list", &format!("{} recursive\n", folder.root))]);
+            board.does(&["pin", "import", &format!("{list}/list")]);
+        }
+        assert_withheld(board, &stranger, &folder.file, place);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_public_direct_pin_does_not_publish_what_the_cluster_keeps_already() {
+    let (cluster, stranger) = public_board("--marked");
+    let (board, folder) = (&cluster.peers[0], pin_root(&cluster, "folder", &["--public"]));
+    let backup = cluster.local("backup", &[]);
+    board.runs(&format!("backup --content {backup}; pin rm {0}; pin add --wait {0}", folder.root));
+    board.ctl(&["restore", "--accounts", &backup]);
+    let list = cluster.local("lists", &[("list", &format!("{} direct\n", folder.root))]);
+    board.refuses(&["pin", "import", "--public", &format!("{list}/list")], "more than its first block");
+    assert_withheld(board, &stranger, &folder.file, "a recursive pin");
+    let call = format!("/api/v0/pin/update?arg={}&arg={}", folder.root, cid_of(1));
+    assert_eq!(send(board.proxy(), "POST", &call, &[], None).unwrap().status, 200);
+    board.refuses(&["pin", "add", "--mode=direct", "--public", &folder.root], "already pinned");
 }

@@ -1,6 +1,7 @@
 //! Random sequences in which one CID is only ever pinned directly, or kept as a file or folder. No step asks
 //! to publish more than its first block for good.
 
+use super::direct_folders::{end_request, request};
 use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::dice::Dice;
 use crate::support::http::send;
@@ -44,15 +45,6 @@ fn could_publish_all(board: &Peer, cid: &str, was_common: bool) -> bool {
         }
 }
 
-/// Returns whether the pinning service has accepted the request.
-fn request_briefly(board: &Peer, cid: &str) -> bool {
-    let body = serde_json::json!({ "cid": cid }).to_string();
-    let answer = send(board.pinning(), "POST", "/pins", &[], Some(body.as_bytes())).expect("an answer");
-    let request: Value = serde_json::from_slice(&answer.body).expect("JSON");
-    let Some(id) = request["requestid"].as_str() else { return false };
-    send(board.pinning(), "DELETE", &format!("/pins/{id}"), &[], None).expect("an answer").status == 202
-}
-
 /// Returns how many commands succeeded.
 fn try_sequence(mut dice: Dice) -> u64 {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
@@ -81,7 +73,8 @@ fn try_sequence(mut dice: Dice) -> u64 {
             let call = format!("/api/v0/pin/update?arg={cid}&arg={}", cid_of(1));
             send(board.proxy(), "POST", &call, &[], None).expect("an answer").status == 200
         } else if command == REQUEST {
-            request_briefly(board, &cid)
+            end_request(board, &request(board, &cid));
+            true
         } else {
             board.ctl(&Vec::from_iter(words.iter().map(String::as_str))).status.success()
         };

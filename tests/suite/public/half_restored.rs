@@ -184,6 +184,21 @@ fn a_folder_whose_only_file_exceeds_a_quota_loses_its_cid() {
     assert_ne!(board.does(&["ls", "--cid", "docs/trip"]), folder);
 }
 
+/// Makes a copy of a list beside it, which ends before the last of the [`FILES`].
+pub(super) fn without_last_file(list: &str) -> String {
+    let whole = std::fs::read_to_string(list).expect("a list");
+    let lines = whole.lines().map(|line| {
+        let mut line: Value = serde_json::from_str(line).expect("JSON");
+        if let Some(records) = line.get_mut("tree").and_then(Value::as_array_mut) {
+            records.retain(|record| record["entry"]["name"] != "z");
+        }
+        format!("{line}\n")
+    });
+    let copy = list.replace("pinset-000001", "cut");
+    std::fs::write(&copy, String::from_iter(lines)).expect("written");
+    copy
+}
+
 /// The entries of a list, as `pinfold restore` sends them.
 fn saved_entries(backup: &str) -> Vec<Value> {
     let list = std::fs::read_to_string(format!("{backup}/pinset-000001.ndjson")).expect("a list");
@@ -247,4 +262,16 @@ fn its_own_mark_counts_once_it_is_whole() {
     assert_eq!(status(board, &missing), 404);
     board.does(&["restore", &cluster.local("backup", &[])]);
     becomes(200, || status(board, &missing));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_names_the_folder_in_which_its_list_ends() {
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.does(&["add", "-r", &cluster.local("trip", &FILES)]);
+    let backup = back_up(&cluster);
+    board.runs("rm trip; removed --empty");
+    let cut = without_last_file(&format!("{backup}/pinset-000001.ndjson"));
+    board.refuses(&["restore", &cut], "trip/in: the list ends in the middle");
 }

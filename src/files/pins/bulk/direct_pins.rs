@@ -16,6 +16,12 @@ pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin, publishes: bool) -> 
              gone",
         )));
     }
+    if old.only_requested && old.requests.iter().any(|request| !request.is_replaced()) {
+        return Ok(Some(Error::conflict(
+            "a request keeps all of this CID, and a direct pin would go on keeping and sharing that: pin it again once \
+             the request has ended",
+        )));
+    }
     if !publishes {
         return Ok(None);
     }

@@ -311,6 +311,22 @@ impl<const N: usize> LongRead<N> {
     }
 }
 
+/// LMDB would create a sparse file and write to its map, which on a full disk ends the process with a bus error.
+fn allocate_lock_file(dir: &Path) -> Result<()> {
+    const READER_SLOT: usize = 64;
+    let path = dir.join("lock.mdb");
+    // Never open an existing one: closing it would end this process's locks on it.
+    let mut file = match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path) {
+        Err(error) if error.kind() != std::io::ErrorKind::StorageFull => return Ok(()),
+        opened => opened.context(format_args!("creating {}", path.display()))?,
+    };
+    let written = std::io::Write::write_all(&mut file, &vec![0; MAX_READERS as usize * READER_SLOT]);
+    if written.is_err() {
+        std::fs::remove_file(&path).context(format_args!("deleting {}", path.display()))?;
+    }
+    written.context(format_args!("writing {}", path.display()))
+}
+
 /// Opens with a map of `wanted` bytes, halving it after each `ENOMEM`, down to `least`.
 fn open_with_fallback<const N: usize>(
     dir: &Path,
@@ -318,6 +334,7 @@ fn open_with_fallback<const N: usize>(
     wanted: usize,
     least: usize,
 ) -> Result<OpenEnv<N>> {
+    allocate_lock_file(dir)?;
     let mut size = wanted.max(MAP_ALIGNMENT);
     loop {
         // An environment that failed to open cannot be reused, so each attempt creates a new one.
