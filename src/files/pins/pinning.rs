@@ -154,6 +154,10 @@ impl Files {
             Some(source) => self.service.pins.updated(cid, source, options).await?,
             None => self.service.pins.left_open(cid, options)?,
         };
+        // The mark would cover all of the entries' content. A plain pin is refused for that reason.
+        if options.is_public() && asked.is_first_block_only() {
+            return Ok(None);
+        }
         let files =
             ClaimShares::of(&self.tree, &record)?.files.map_or(record.factors(), |files| files.copies);
         let is_given =

@@ -80,25 +80,25 @@ pub(super) fn record_postponed(folder: &PeerFolder, data: &Path) -> Result<()> {
     }
     let recorded = read_and_list(folder, &old, Attempt::Postponed);
     rotate::release_space(&old);
-    Attempt::Postponed.or_warn(recorded, "cannot record this peer's former pins, nor which of them were private").map_err(|error| {
-        let (old, kind) = (old.display(), error.kind());
-        let fix = if kind == Kind::Full { "free some space" } else { "check the disk" };
-        Error::new(
-            kind,
-            format!(
-                "cannot record which content was private in {old} ({error}): {fix}, or delete that folder, after which \
-                 users can read that content by its CID"
-            ),
-        )
-    })?;
+    let failure = "cannot record this peer's former pins, nor which of them were private";
+    if let Err(error) = Attempt::Postponed.or_warn(recorded, failure) {
+        let fix = if error.kind() == Kind::Full { "free some space" } else { "check the disk" };
+        let message = format!(
+            "cannot record which content was private in {} ({error}): {fix}, or delete that folder, after which users \
+             can read that content by its CID",
+            old.display()
+        );
+        return Err(Error::new(error.kind(), message));
+    }
     durable::remove(&old.join(UNRECORDED))
 }
 
 fn postpone_if_full(data: &Path, recorded: Result<()>) -> Result<()> {
     let marker = data.join(UNRECORDED);
     if Attempt::First.or_warn(recorded, PINS_STAY).is_ok() {
-        // A join that fails puts the data back with its marker.
-        return durable::remove(&marker);
+        // A join that fails puts the data back with its marker. One that stays only has the data read again.
+        let _ = std::fs::remove_file(&marker);
+        return Ok(());
     }
     std::fs::File::create(&marker)
         .context(format!("cannot set {} aside until a file on its disk is deleted", data.display()))?;

@@ -250,4 +250,6 @@ fn a_public_direct_pin_does_not_publish_what_the_cluster_keeps_already() {
     let call = format!("/api/v0/pin/update?arg={}&arg={}", folder.root, cid_of(1));
     assert_eq!(send(board.proxy(), "POST", &call, &[], None).unwrap().status, 200);
     board.refuses(&["pin", "add", "--mode=direct", "--public", &folder.root], "already pinned");
+    add(board, &folder, &[]);
+    board.refuses(&["pin", "add", "--mode=direct", "--public", &folder.root], "already pinned");
 }

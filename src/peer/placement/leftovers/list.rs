@@ -14,7 +14,7 @@ use pinfold_state::{recoveries, Applied, Pin, PinReader, RaftId, StateMachine};
 use pinfold_tracker::TableReader;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, BufWriter, ErrorKind, Write};
+use std::io::{BufRead as _, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -191,12 +191,8 @@ impl LeftoverList {
 
     fn read_with_gaps(&self) -> Result<impl Iterator<Item = Result<Option<FormerPin>>> + Send> {
         let (path, mut current) = (self.0.display().to_string(), None);
-        let file = match File::open(&self.0) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            opened => Some(opened.context(&path)?),
-        };
-        let mut parse = move |line: std::io::Result<Vec<u8>>| {
-            let line = line.context(&path)?;
+        let mut parse = move |line: Result<Vec<u8>>| {
+            let line = line?;
             match serde_json::from_slice(&line) {
                 Ok(Line::Pin { cid, name, common, claims }) => {
                     return Ok(Some(cid.parse().ok().map(|cid| FormerPin {
@@ -220,9 +216,16 @@ impl LeftoverList {
             }
             Ok(None)
         };
-        let lines = file.into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
-        Ok(lines.filter_map(move |line| parse(line).transpose()))
+        Ok(lines_of(&self.0)?.filter_map(move |line| parse(line).transpose()))
     }
+}
+
+/// A missing file has no lines.
+pub(super) fn lines_of(path: &Path) -> Result<impl Iterator<Item = Result<Vec<u8>>> + Send> {
+    let name = path.display().to_string();
+    let file = lookup::if_present(File::open(path)).context(&name)?;
+    let lines = file.into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
+    Ok(lines.map(move |line| line.context(&name)))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Their blocks stay on the board, but the entries and the [hidden garbage](hidden_garbage) that guarded them go with the
 //! Raft data. So the next cluster is told to hide them.
 
+use super::list::lines_of;
 use crate::placement::PlacementService;
 use cid::Cid;
 use futures::StreamExt as _;
@@ -17,8 +18,7 @@ use pinfold_state::tree::{
 use pinfold_state::version;
 use pinfold_tracker::fingerprints::{Fingerprint, SortedFingerprints};
 use serde::{Deserialize, Serialize};
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, BufWriter, Write};
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 const FORMAT: u8 = 1;
@@ -64,16 +64,13 @@ impl PrivateContentList {
     /// Skips damaged lines.
     fn read(&self) -> Result<impl Iterator<Item = Result<PrivateCid>> + Send> {
         let path = self.0.display().to_string();
-        let file = lookup::if_present(File::open(&self.0)).context(&path)?;
-        let parse = move |line: std::io::Result<Vec<u8>>| match serde_json::from_slice(&line.context(&path)?)
-        {
+        let parse = move |line: Result<Vec<u8>>| match serde_json::from_slice(&line?) {
             Ok(PrivateCid { format, .. }) if format > FORMAT => {
                 Err(Error::version(format!("{path} was written by a newer pinfold: use that one")))
             }
             parsed => Ok(parsed.ok()),
         };
-        let lines = file.into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
-        Ok(lines.filter_map(move |line| parse(line).transpose()))
+        Ok(lines_of(&self.0)?.filter_map(move |line| parse(line).transpose()))
     }
 }
 
