@@ -1,8 +1,9 @@
 //! The pins of the folders in a list without content, for which no restore has taken a claim.
 //!
 //! `pin import` makes plain pins of them, and the first entry of each takes its pin over. That entry then counts as
-//! [unfinished](pinfold_state::tree::unfinished_folders) until the whole list has been read, since any later entry may need the pin too. A pin
-//! that no entry has taken over is released, or it would go on sharing the files that were moved or deleted since.
+//! [unfinished](pinfold_state::tree::unfinished_folders) until the whole list has been read, since any later entry may need
+//! the pin too. A pin that no entry has taken over is released, or it would go on sharing the files that were moved or
+//! deleted since.
 
 use super::{SavedContent, SavedEntry, TreeMerge};
 use cid::Cid;
