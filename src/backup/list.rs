@@ -10,14 +10,15 @@ use serde::de::IgnoredAny;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::fs::File;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io::{self, BufRead as _, BufReader, Read};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash, Hasher as _};
+use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt as _;
 
 pub use pinfold_ipfs::car::key;
 
 /// The maximum length of a line, in bytes.
 const MAX_LINE: u64 = 4 << 20;
+const READING: &str = "reading a list of pins";
 
 /// What a line says about the content that its pin keeps.
 pub struct ListedContent {
@@ -50,7 +51,7 @@ impl ListedContent {
         self.expire_at.is_some_and(|end| !end.is_zero() && end <= now)
     }
 
-    fn parse(text: &[u8], number: u64, offset: u64) -> Result<ListedContent> {
+    pub fn parse(text: &[u8], number: u64, offset: u64) -> Result<ListedContent> {
         #[derive(Deserialize)]
         struct Request {
             replaced: Option<Timestamp>,
@@ -102,16 +103,21 @@ impl Read for OffsetReader<'_> {
     }
 }
 
-fn read_line(from: &mut BufReader<OffsetReader<'_>>) -> Result<Vec<u8>> {
+/// Unlike a [`key`], it is the same in every run.
+pub fn fingerprint(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+}
+
+pub fn read_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
-    from.take(MAX_LINE).read_until(b'\n', &mut line).context("reading a list of pins")?;
+    from.take(MAX_LINE).read_until(b'\n', &mut line)?;
     Ok(line)
 }
 
 pub fn lines(list: &File) -> impl Iterator<Item = Result<Vec<u8>>> + '_ {
     let mut reader = BufReader::new(OffsetReader(list, 0));
     std::iter::from_fn(move || {
-        Some(read_line(&mut reader)).filter(|line| !line.as_ref().is_ok_and(Vec::is_empty))
+        Some(read_line(&mut reader).context(READING)).filter(|line| !line.as_ref().is_ok_and(Vec::is_empty))
     })
 }
 
@@ -168,6 +174,7 @@ impl PinList {
     fn whole_line(&self, cid: &Cid) -> Result<Vec<u8>> {
         let found = self.find(cid).ok_or_else(|| Error::not_found(format!("{cid} is not in the list")))?;
         read_line(&mut BufReader::with_capacity(1 << 10, OffsetReader(&self.file, found >> 1)))
+            .context(READING)
     }
 
     /// A pin's line, without the part of the file tree that it carries.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `scope` | which pins and entries are wanted |
 //! | `start` | beginning, or continuing an earlier run |
+//! | `hidden` | the content that is hidden meanwhile |
 //! | `sending` | pins, with the intact blocks of their archives |
 //! | `stored` | putting those archives together from a folder's blocks |
 //! | `continuing` | the blocks that an earlier run has left |
@@ -11,6 +12,7 @@
 //! | `accounts` | users, tokens, keys, links and public marks |
 //! | `copies` | waiting for the further copies |
 //! | `preview` | `--dry-run` |
+//! | `list_claims` | the same beginning for `pin import` |
 //!
 //! Each archive is pinned as it arrives, with the replication that its line of the list specifies. The file
 //! tree follows, then the accounts. Existing data is left unchanged, so an interrupted restore can simply be
@@ -20,12 +22,16 @@
 mod accounts;
 mod continuing;
 mod copies;
+mod hidden;
+mod list_claims;
 mod preview;
 mod scope;
 pub(crate) mod sending;
 mod start;
 mod stored;
 mod tree;
+
+pub use list_claims::ListClaims;
 
 use super::archives::store::ArchiveStore;
 use crate::checked::VerifiedSource;
@@ -116,7 +122,12 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     let mut restoring = Restorer {
         sender: PinSender::new(client, Progress::start(JobProgress::RESTORING, Unit::Bytes, 0)),
         permission,
-        rules: RestoreRules { provisional: true, partial: !is_older_board, ..RestoreRules::default() },
+        rules: RestoreRules {
+            provisional: true,
+            partial: !is_older_board,
+            only: !scope.is_everything(),
+            ..RestoreRules::default()
+        },
         scope,
         findings: DamageReport::default(),
         client,

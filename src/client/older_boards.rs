@@ -29,6 +29,8 @@ pub const HIDDEN_FILES: Release = (0, 26);
 pub const KUBO_IMPORT: Release = (0, 26);
 /// `private PATH` stores a mark.
 pub const PRIVATE_PATHS: Release = (0, 31);
+/// `pin import` with the claims of a restore.
+pub const LIST_CLAIMS: Release = (0, 38);
 
 /// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
 /// never count as older.

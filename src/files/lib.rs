@@ -107,6 +107,8 @@ pub struct Files {
     hides_unpublished: bool,
     /// Whether the caller is restoring, and so may link to the files that restores hide.
     is_restoring: bool,
+    /// Whether that restore has a list and no content, and so cannot bring back what was deleted here.
+    has_only_list: bool,
     /// Whether a pin that only a restore keeps counts as visible. Its private files stay hidden.
     is_adopting: bool,
 }
@@ -183,6 +185,7 @@ impl FileService {
             is_background: false,
             hides_unpublished: false,
             is_restoring: false,
+            has_only_list: false,
             is_adopting: false,
         }
     }

@@ -146,11 +146,12 @@ impl Claims {
     pub(super) fn of(txn: &Transaction, record: Pin) -> Result<Claims> {
         let is_indexed = record.replacements().next().is_some() && txn.speaks(version::REPLACEMENTS)?;
         let shares = ClaimShares::of(txn, &record)?;
-        let is_deepened = shares.has_unmarked_pin() && direct_pins::is_deepened(txn, &record.cid)?;
+        let deepening =
+            if shares.has_unmarked_pin() { direct_pins::deepening(txn, &record.cid)? } else { None };
         // A replaced claim gives the record its label only while there is no other.
         Ok(Claims {
-            is_deepened,
-            is_requested: is_deepened && direct_pins::is_requested(txn, &record.cid)?,
+            is_deepened: deepening.is_some(),
+            is_requested: deepening == Some(direct_pins::Deepening::Requests),
             shares,
             was_for_files: !record.has_open_claim(),
             is_direct_later: is_indexed && record.is_direct_later() && txn.speaks(version::HIDDEN_CLAIMS)?,

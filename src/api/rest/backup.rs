@@ -156,7 +156,7 @@ fn extra(entry: ListEntry) -> Result<ExtraLine> {
     parsed.ok_or_else(|| Error::invalid(format!("line {} is not an entry of a backup", entry.line())))
 }
 
-fn restore_id(call: &RestCall) -> Result<Option<RestoreId>> {
+pub(super) fn restore_id(call: &RestCall) -> Result<Option<RestoreId>> {
     call.query
         .get("restore")
         .map(str::parse)
@@ -175,6 +175,7 @@ fn pin_rules(call: &RestCall) -> Result<PinRules> {
         public: switch(call, "marks")?,
         requests: switch(call, "requests")?,
         partial: switch(call, "partial")?,
+        is_selective: switch(call, "only")?,
         restore: restore_id(call)?,
     })
 }

@@ -10,6 +10,7 @@
 //!
 //! A list that is cut off ends with an error, and its last, incomplete line is never taken for a whole one.
 
+use super::backup::restore_id;
 use super::{answer, as_json, Rest, RestCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
@@ -45,6 +46,7 @@ pub(super) enum ListMode {
 
 impl Rest {
     pub(super) async fn pin_list(&self, call: RestCall, mode: ListMode) -> Result<Response> {
+        let restore = restore_id(&call)?;
         let mut options = call.query.pin_options()?;
         options.spares_entries = mode == ListMode::PlainPins;
         options.is_from_service = call.query.flag("from-service", false)?;
@@ -82,7 +84,13 @@ impl Rest {
             .await
             .map(as_json),
             ListMode::Pin | ListMode::PlainPins => {
-                answer(&self.cluster.files().import(call.principal, entries, options).await?)
+                let files = self.cluster.files();
+                answer(&match restore {
+                    Some(id) => {
+                        Box::pin(files.import_with_claims((call.principal, id), entries, options)).await?
+                    }
+                    None => files.import(call.principal, entries, options).await?,
+                })
             }
         }
     }

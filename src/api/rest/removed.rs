@@ -1,5 +1,6 @@
 //! Undoing changes: Removed, rewinding a folder, and importing the tree of a backup.
 
+use super::backup::restore_id;
 use super::content::kind_name;
 use super::editing::placement;
 use super::{answer, no_content, switch, Rest, RestCall};
@@ -130,7 +131,11 @@ impl Rest {
             };
             return answer(&serde_json::json!({ "restored": restored, "skipped": 0 }));
         }
-        let rules = TreeRules { unmark: switch(&call, "unmark")?, ..TreeRules::default() };
+        let rules = TreeRules {
+            unmark: switch(&call, "unmark")?,
+            import: restore_id(&call)?,
+            ..TreeRules::default()
+        };
         let entries = objects(call.body).map(|object| {
             let saved = |record| Ok(SavedEntry { record, content: SavedContent::Absent, is_ancestor: false });
             Ok::<_, Error>(stream::iter(records_in(&object?)?).map(saved))
@@ -144,6 +149,7 @@ impl Rest {
             "skipped": report.failed,
             "failures": failures,
             "released": report.released,
+            "unfinished": report.is_unfinished,
         }))
     }
 }

@@ -84,7 +84,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.allocation(&call).await;
         GET "/pins" Reader IpfsCluster Holders "The status of all pins on each member, one per line.",
             |api, call| api.status_all(&call).await;
-        POST "/pins" Owner Pinfold Holders "Pins a list, in any format that `pinfold pin import` reads; with `check-origins=true`, only if the nodes in `origins` can be used.",
+        POST "/pins" Owner Pinfold Holders "Pins a list, in any format that `pinfold pin import` reads; with `check-origins=true`, only if the nodes in `origins` can be used. `restore=NUMBER` is for that command.",
             |api, call| api.pin_list(call, ListMode::Pin).await;
         POST "/pins/plain" Owner Pinfold Holders "The same, but added entries with these CIDs keep their options.",
             |api, call| api.pin_list(call, ListMode::PlainPins).await;
@@ -161,7 +161,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.forget_removed(&call).await;
         POST "/rewind/../" Member Pinfold Holders "Takes a folder back to the time `to`, and lists what it had to skip; `dry-run=true` only lists the steps.",
             |api, call| api.rewind(&call).await;
-        POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist; `unmark=true` drops their public marks; `convert=true` makes files of the named pins in a list without a tree, or with `versions=true` of those that have older versions.",
+        POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist; `unmark=true` drops their public marks; `convert=true` makes files of the named pins in a list without a tree, or with `versions=true` of those that have older versions. Answers with the numbers `restored`, `skipped` and `released` (folder pins that no entry needs), and the first `failures`. `restore=NUMBER` ends that restore, unless the answer says `unfinished`.",
             |api, call| api.import_tree(call).await;
         GET "/backup" Reader Pinfold Holders "A snapshot for `pinfold backup`: a line that describes it, the pin list, and entries that the list has no place for.",
             |api, call| api.backup(&call, false).await;
@@ -201,7 +201,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.stored_blocks(call).await;
         POST "/restore/plan" Owner Pinfold Holders "For `pinfold restore --dry-run`: which pins would be refused, or get fewer copies.",
             |api, call| api.plan_restore(call).await;
-        DELETE "/restore" Owner Pinfold Holders "Gives up the content that unfinished restores have not put in place.",
+        DELETE "/restore" Owner Pinfold Holders "Gives up the content that unfinished restores and imports have not put in place.",
             |api, call| api.discard_restores(&call).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;

@@ -4,8 +4,8 @@
 //! board can pin them without reading them back.
 
 use super::cluster::Destination;
-use super::source::fingerprint;
 use crate::checked::CarEncoder;
+use crate::list::fingerprint;
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_ipfs::unixfs::node::MAX_BLOCK;

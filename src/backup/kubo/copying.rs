@@ -2,8 +2,9 @@
 
 use super::archive::{is_outage, start_reading, unreadable, DagArchive, WalkedDags, READ_AHEAD};
 use super::cluster::Destination;
-use super::source::{fingerprint, KuboPin};
+use super::source::KuboPin;
 use super::ImportOptions;
+use crate::list::fingerprint;
 use crate::list::key;
 use crate::restore::sending::{PinSender, RestoreRules};
 use pinfold_base::clock::Timestamp;

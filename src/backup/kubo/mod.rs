@@ -104,7 +104,7 @@ pub fn import(client: &Client, kubo: &Kubo, options: &ImportOptions, out: &mut O
         keys::move_key(kubo, destination, repository.as_ref(), key, &mut report)?;
     }
 
-    let id = source::fingerprint(&source) | FIRST_IMPORT_ID;
+    let id = crate::list::fingerprint(&source) | FIRST_IMPORT_ID;
     let mut begun = client.open_with(&Method::POST, &format!("/restore/begin?restore={id}"), &json!({}))?;
     while begun.next_line()?.is_some() {}
     let total = if has_filestore || !Progress::wanted() {

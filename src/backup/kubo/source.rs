@@ -1,5 +1,6 @@
 //! What a Kubo keeps at one moment.
 
+use crate::list::fingerprint;
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::Context as _;
@@ -12,7 +13,6 @@ use pinfold_ipfs::kubo::Kubo;
 use pinfold_state::tree::StoredCid;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::io::{BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
 
 const SPOOLING: &str = "keeping the list of pins in a temporary file";
@@ -32,10 +32,6 @@ pub struct KuboContents {
     pub(super) digest: u64,
     /// Kubo takes no new pins while its list is being read, so the list is read at once.
     list: File,
-}
-
-pub(super) fn fingerprint(value: impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 impl KuboContents {

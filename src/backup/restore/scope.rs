@@ -1,5 +1,6 @@
 //! Which pins and entries of a backup a restore covers.
 
+use super::hidden::SavedFiles;
 use crate::list::{key, lines, pins, ListedContent, PinList};
 use crate::reading::SavedBackup;
 use crate::records::{records, LocatedRecord};
@@ -9,15 +10,11 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::types::{FolderAccess, PUBLIC_KEY};
 use pinfold_cluster::backup::{ExtraLine, InterimPin, StoredPart};
-use pinfold_files::SavedFingerprints;
-use pinfold_ipfs::unixfs::hash::inline_content;
-use pinfold_state::tree::{content_fingerprint, Claim, EntryId, StoredCid, DERIVED_IDS};
+use pinfold_state::tree::transfer::interim_time;
+use pinfold_state::tree::{Claim, EntryId, StoredCid, DERIVED_IDS};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
-
-/// Most fingerprints in one line of a request.
-const FINGERPRINTS_PER_LINE: usize = 2_000;
 
 /// Pins are identified by their [`key`]s.
 #[derive(Default)]
@@ -48,7 +45,7 @@ pub struct RestoreScope {
     /// For a preview: the sizes of those pins.
     pub root_sizes: HashMap<u64, u64>,
     pub stored: HashMap<u64, StoredPart>,
-    pub fingerprints: Vec<SavedFingerprints>,
+    pub files: SavedFiles,
     /// The plain pins that stand for replaced ones.
     pub replaced: Vec<InterimPin>,
 }
@@ -176,7 +173,8 @@ impl RestoreScope {
             if has_expired || self.only.is_some() {
                 let is_wanted = self.needed.contains(&key) || has_expired && pin.has_requests;
                 self.unwanted.extend((!is_wanted).then_some(key));
-                self.dropped.extend((is_wanted && pin.is_plain).then_some((key, pin.made.max(2) - 1)));
+                self.dropped
+                    .extend((is_wanted && pin.is_plain).then_some((key, interim_time(pin.made).secs)));
             } else if pin.successor.is_some() {
                 self.replaced.push(InterimPin {
                     cid: StoredCid(pin.cid),
@@ -190,8 +188,7 @@ impl RestoreScope {
     }
 
     fn read_tree(&mut self, saved: &SavedBackup) -> Result<()> {
-        let (mut needed_whole, mut restricted) = (HashSet::new(), HashSet::new());
-        let (mut is_found, mut open_folder) = (false, None);
+        let (mut needed_whole, mut is_found) = (HashSet::new(), false);
         for located in saved.tree().into_iter().flat_map(records) {
             let located = located?;
             let entry = &located.record.entry;
@@ -199,23 +196,8 @@ impl RestoreScope {
             let owner =
                 entry.access().and_then(|access| access.owner.clone()).filter(|_| entry.id >= DERIVED_IDS);
             self.homes.extend(owner.map(|owner| (owner, entry.created)));
-            if entry.id == located.top {
-                let is_open = entry.access().is_none()
-                    && entry
-                        .origin
-                        .as_ref()
-                        .is_none_or(|origin| origin.access.is_none() && !restricted.contains(&origin.folder));
-                open_folder = is_open.then(|| entry.origin.as_ref().map_or(entry.id, |origin| origin.folder));
-            }
-            restricted.extend((open_folder.is_none() && entry.is_folder()).then_some(entry.id));
             // An entry that is not wanted may share its pin with one that is.
-            for cid in
-                entry.cid().filter(|_| entry.size > 0).into_iter().chain(entry.preview.map(|cid| cid.0))
-            {
-                if inline_content(&cid).is_none() {
-                    self.add_fingerprint(open_folder, content_fingerprint(&cid));
-                }
-            }
+            self.files.add(&located);
             if self.role(&located) != Relevance::Wanted {
                 continue;
             }
@@ -239,17 +221,6 @@ impl RestoreScope {
                 path.to_string()
             ))),
             None => Ok(()),
-        }
-    }
-
-    fn add_fingerprint(&mut self, open_folder: Option<EntryId>, fingerprint: u64) {
-        match self.fingerprints.last_mut() {
-            Some(last)
-                if last.open_folder == open_folder && last.fingerprints.len() < FINGERPRINTS_PER_LINE =>
-            {
-                last.fingerprints.push(fingerprint)
-            }
-            _ => self.fingerprints.push(SavedFingerprints { open_folder, fingerprints: vec![fingerprint] }),
         }
     }
 

@@ -30,6 +30,7 @@ pub struct RestoreRules {
     pub marks: bool,
     pub requests: bool,
     pub partial: bool,
+    pub only: bool,
     pub restore: Option<RestoreId>,
 }
 
@@ -46,6 +47,7 @@ impl RestoreRules {
         query.switch("marks", self.marks);
         query.switch("requests", self.requests);
         query.switch("partial", self.partial);
+        query.switch("only", self.only);
         if let Some(id) = self.restore {
             query.add("restore", &id.to_string());
         }

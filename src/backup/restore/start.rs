@@ -1,26 +1,25 @@
 //! Tells the cluster that a restore begins, so that it gets claims of its own.
 
 use super::{RestoreOptions, Restorer};
+use crate::list::fingerprint;
 use crate::reading::SavedBackup;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::form::body_from;
-use pinfold_client::older_boards;
 use pinfold_client::progress::Progress;
+use pinfold_client::{older_boards, Client};
 use pinfold_cluster::backup::RestoreStart;
 use pinfold_files::{offer_id, TreeRules};
 use pinfold_state::tree::RestoreId;
 use serde_json::json;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::Cursor;
 
 /// A stream before 0.12 says only at its end what it is, so all of those share an id.
 fn restore_id(saved: Option<&SavedBackup>, options: &RestoreOptions) -> RestoreId {
     let snapshot = saved.and_then(|saved| saved.manifest.as_ref()).map(|manifest| &manifest.snapshot);
     let backup = snapshot.map(|snapshot| (&snapshot.cluster, snapshot.applied, snapshot.taken.unix_nanos()));
-    let hasher = BuildHasherDefault::<DefaultHasher>::new();
     match saved.filter(|_| backup.is_none()) {
-        Some(saved) => hasher.hash_one((saved.list.fingerprint, &options.only)),
-        None => hasher.hash_one((backup, &options.only)),
+        Some(saved) => fingerprint((saved.list.fingerprint, &options.only)),
+        None => fingerprint((backup, &options.only)),
     }
 }
 
@@ -57,42 +56,48 @@ pub(super) fn shared_in(saved: &SavedBackup) -> Vec<u64> {
         .collect()
 }
 
+/// Starts or continues the restore `id`, and passes on each line of the answer.
+pub(super) fn begin(
+    client: &Client,
+    id: RestoreId,
+    rules: &TreeRules,
+    mut take: impl FnMut(RestoreStart),
+) -> Outcome {
+    let path = format!("/restore/begin?restore={id}");
+    let body = body_from(
+        Box::new(Cursor::new(json!(rules).to_string())),
+        "the request",
+        Progress::none().counter(),
+    )?;
+    let mut answer = client.upload(&path, body)?;
+    while let Some(line) = answer.next_line()? {
+        take(
+            serde_json::from_slice(&line)
+                .map_err(|error| Failure::Transport(format!("unexpected answer to POST {path}: {error}")))?,
+        );
+    }
+    Ok(())
+}
+
 impl Restorer<'_> {
     /// Does nothing the second time, or with a board before 0.25.
     pub(super) fn start(&mut self, saved: Option<&SavedBackup>) -> Outcome {
         if !self.has_plans || std::mem::replace(&mut self.has_started, true) {
             return Ok(());
         }
-        let id = restore_id(saved, self.options);
-        let (path, rules) = (
-            format!("/restore/begin?restore={id}"),
-            TreeRules { dry_run: self.options.dry_run, ..origin_of(saved) },
-        );
-        let body = body_from(
-            Box::new(Cursor::new(json!(rules).to_string())),
-            "the request",
-            Progress::none().counter(),
-        )?;
-        let mut answer = self.client.upload(&path, body)?;
-        while let Some(line) = answer.next_line()? {
-            match serde_json::from_slice(&line)
-                .map_err(|error| Failure::Transport(format!("unexpected answer to POST {path}: {error}")))?
-            {
-                RestoreStart::Cluster { has_claims, is_own, is_continued } => {
-                    self.is_continued = is_continued;
-                    (self.rules.restore, self.permission.is_own) = (has_claims.then_some(id), is_own)
-                }
-                RestoreStart::Stored(cid) => self.findings.add_whole(&cid.0),
+        let (client, id) = (self.client, restore_id(saved, self.options));
+        let rules = TreeRules { dry_run: self.options.dry_run, ..origin_of(saved) };
+        begin(client, id, &rules, |line| match line {
+            RestoreStart::Cluster { has_claims, is_own, is_continued } => {
+                self.is_continued = is_continued;
+                (self.rules.restore, self.permission.is_own) = (has_claims.then_some(id), is_own)
             }
-        }
-        let fingerprints = std::mem::take(&mut self.scope.fingerprints);
-        let has_files = self.rules.restore.is_some() && !self.options.dry_run && !fingerprints.is_empty();
-        if has_files && older_boards::older(self.client, older_boards::HIDDEN_FILES).is_none() {
-            super::post::<serde::de::IgnoredAny>(
-                self.client,
-                &format!("/restore/hidden?restore={id}"),
-                fingerprints.iter().map(super::tree::line),
-            )?;
+            RestoreStart::Stored(cid) => self.findings.add_whole(&cid.0),
+        })?;
+        let files = std::mem::take(&mut self.scope.files);
+        let has_begun = self.rules.restore.is_some() && !self.options.dry_run;
+        if has_begun && older_boards::older(client, older_boards::HIDDEN_FILES).is_none() {
+            files.hide(client, id)?;
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use crate::Principal;
 use futures::{Stream, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_state::replacement::ReplacedClaim;
+use pinfold_state::tree::transfer::interim_time;
 use pinfold_state::tree::{Lookup as _, RestoreId, StoredCid};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ pub struct FinishReport {
 #[derive(Serialize, Deserialize)]
 pub struct InterimPin {
     pub cid: StoredCid,
-    /// When the pin was made, in Unix seconds. A plain pin with another timestamp is somebody else's.
+    /// The time in the pin's line, in Unix seconds. A plain pin that has not got its timestamp from that is somebody else's.
     pub made: i64,
     /// Whether entries that need it have taken it over. A plain pin beside them is then somebody else's too.
     pub is_handed_over: bool,
@@ -43,6 +44,7 @@ impl BackupService {
         let tree = self.local.tree();
         let mut report = FinishReport::default();
         while let Some(InterimPin { cid, made, is_handed_over, successor }) = interim.try_next().await? {
+            let made = if successor.is_some() { made } else { interim_time(made).secs };
             if !self.local.find(&cid.0)?.is_some_and(|pin| !pin.only_requested && pin.timestamp.secs == made)
             {
                 continue;

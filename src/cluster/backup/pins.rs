@@ -66,6 +66,8 @@ pub struct PinRules {
     pub requests: bool,
     /// Whether an archive that lacks blocks is stored and pinned all the same.
     pub partial: bool,
+    /// Whether only one path of the backup is restored.
+    pub is_selective: bool,
     /// The restore whose claims keep the content of files. Earlier commands name none, and get plain pins.
     pub restore: Option<RestoreId>,
 }
@@ -324,12 +326,13 @@ impl PinRestore {
         );
         pinned.extend(claimed);
         self.report.short += pinned.iter().filter(|line| line.is_short).count() as u64;
-        for lease in leases {
-            lease.done();
-        }
         let completing =
             (0..pinned.len()).map(|at| complete(&self.service, &self.files, &self.rules, &pinned[at]));
         let completed: Vec<Result<bool>> = stream::iter(completing).buffered(CONCURRENCY).collect().await;
+        // Only its requests keep all the blocks of a direct pin.
+        for lease in leases {
+            lease.done();
+        }
         let marked = pinned
             .iter()
             .filter(|line| line.is_public && line.may_mark && !(line.is_for_files && line.is_new()));
@@ -421,13 +424,15 @@ async fn restore_requests(service: &BackupService, line: &PendingLine, stored: &
     missing.retain(|saved| stored.requests.iter().all(|known| known.id != saved.id));
     // Importing has made a plain pin, which would outlive the requests.
     let mut instead_of = (line.pin.only_requested && line.is_new()).then(|| plain_pin(stored.cid));
+    if missing.is_empty() {
+        return Ok(());
+    }
     for request in missing {
-        let pin = Box::new(Pin { requests: vec![request], ..stored.clone() });
+        let pin = Box::new(Pin { requests: vec![request], mode: PinMode::Recursive, ..stored.clone() });
         let change = RequestChange::Add { pin, instead_of: instead_of.take() };
         service.local.consensus().propose(Command::Request(change)).await?;
-        service.pins.request_depth(stored.cid).await?;
     }
-    Ok(())
+    service.pins.request_depth(stored.cid).await
 }
 
 pub(super) fn plain_pin(cid: Cid) -> RequestId {

@@ -271,7 +271,11 @@ impl HealthService {
 
 fn unfinished(restore: UnfinishedRestore) -> Problem {
     let (size, end) = (
-        pinfold_base::humanize::bytes(restore.bytes),
+        // The import of a list brings no content, and so knows no sizes.
+        match restore.bytes {
+            0 => counted(restore.pins, "pin"),
+            bytes => pinfold_base::humanize::bytes(bytes),
+        },
         Timestamp::from_unix_nanos(restore.renewed).plus(RESTORE_KEPT_FOR).plain(),
     );
     let what = format!(

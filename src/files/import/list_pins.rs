@@ -1,22 +1,23 @@
-//! The pins of the folders in a list without content, for which no restore has taken a claim.
+//! The pins of the folders in a list without content.
 //!
-//! `pin import` makes plain pins of them, and the first entry of each takes its pin over. That entry then counts as
-//! [unfinished](pinfold_state::tree::unfinished_folders) until the whole list has been read, since any later entry may need
-//! the pin too. A pin that no entry has taken over is released, or it would go on sharing the files that were moved or
-//! deleted since.
+//! A claim keeps such a pin until the whole list has been read, since any later entry may need it. Without a claim, its first
+//! entry counts as [unfinished](pinfold_state::tree::unfinished_folders) for that long. If the import has made a plain pin of
+//! it, that entry takes the pin over. A pin that no entry has taken over is released, or it would go on sharing the files that
+//! were moved or deleted since.
 
 use super::{SavedContent, SavedEntry, TreeMerge};
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_state::tree::{Entry, EntryId, Lookup as _, Op, RestoreLookup as _, StoredCid};
 use pinfold_state::{version, RequestId};
-use std::collections::HashMap;
+use std::collections::{hash_map, HashMap};
 
 pub(super) type ListPins = HashMap<Cid, ListPin>;
 
 pub(super) struct ListPin {
-    /// Whether it was a plain pin of the import when its first entry was read.
+    /// Whether it was a plain pin of an import when its first entry was read.
     was_plain: bool,
+    is_claimed: bool,
     /// The entry that stays unfinished until the list ends.
     first: Option<EntryId>,
 }
@@ -32,10 +33,10 @@ impl TreeMerge {
         let is_listed = saved.content == SavedContent::Absent && !saved.is_ancestor && !self.rules.dry_run;
         let Some(pin) = folder_pin(&saved.record.entry).filter(|_| is_listed) else { return Ok(()) };
         let tree = &self.files.tree;
-        if !self.list_pins.contains_key(&pin) && tree.restore_claim(&pin)?.is_none() {
-            let was_plain = saved.record.has_pin_times()
-                && saved.record.handovers(tree)?.contains(&Op::TakeOver(StoredCid(pin), 0));
-            self.list_pins.insert(pin, ListPin { was_plain, first: None });
+        if let hash_map::Entry::Vacant(unknown) = self.list_pins.entry(pin) {
+            let (was_plain, is_claimed) =
+                (saved.record.has_interim_pin(tree, &pin)?, tree.restore_claim(&pin)?.is_some());
+            unknown.insert(ListPin { was_plain, is_claimed, first: None });
         }
         Ok(())
     }
@@ -43,12 +44,12 @@ impl TreeMerge {
     /// Leaves it to the end of the list to finish an entry, if it is the first of its pin. Returns whether it is.
     pub(super) fn finishes_last(&mut self, entry: &Entry) -> Result<bool> {
         let pin = folder_pin(entry).and_then(|pin| self.list_pins.get_mut(&pin));
-        let Some(pin) = pin.filter(|pin| pin.first.is_none()) else { return Ok(false) };
+        let Some(pin) = pin.filter(|pin| !pin.is_claimed && pin.first.is_none()) else { return Ok(false) };
         pin.first = self.files.tree.speaks(version::DATED_UNFINISHED_FOLDERS)?.then_some(entry.id);
         Ok(pin.first.is_some())
     }
 
-    /// Call this when the whole list is committed. Returns how many pins it has released.
+    /// Call this when the whole list is committed. Returns how many of the pins no entry needs.
     pub(super) async fn settle_list_pins(&mut self) -> Result<u64> {
         let (tree, mut released) = (self.files.tree.clone(), 0);
         for (cid, pin) in std::mem::take(&mut self.list_pins) {
@@ -56,7 +57,9 @@ impl TreeMerge {
                 continue;
             }
             let mut ops = Vec::from_iter(pin.first.map(|id| Op::Unfinished(id, false)));
-            if pin.was_plain && self.files.service.local.find(&cid)?.is_some_and(|pin| !pin.only_requested) {
+            let record = self.files.service.local.find(&cid)?;
+            released += u64::from(record.as_ref().map_or(Ok(false), |record| tree.is_only_restored(record))?);
+            if pin.was_plain && record.is_some_and(|record| !record.only_requested) {
                 if tree.needs(&cid)? {
                     ops.extend(
                         tree.speaks(version::RESTORED_DELETIONS)?.then_some(Op::DeletedFiles(StoredCid(cid))),

@@ -38,7 +38,7 @@ pub use unfinished::{mark_id, token_id, SavedFingerprints, RESTORE_KEPT_FOR};
 use super::place::IncomingEntry;
 use super::{joined, new_id, Files, OnConflict, WriteTarget};
 use cid::Cid;
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, StreamExt as _};
 use matching::{has_more_readers, MatchedName};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -48,7 +48,7 @@ use pinfold_peer::principal::Principal;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
     noting_moves, unfinished_folders, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace,
-    Lookup as _, Node, NodePath, Op, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
+    Lookup as _, Node, NodePath, Op, RestoreId, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
 use pinfold_state::{mark_in, version};
 use queue::CommitQueue;
@@ -76,6 +76,9 @@ pub struct TreeRules {
     pub shared: Option<Vec<EntryId>>,
     /// When the backup was made, in seconds since 1970. Commands before 0.31 do not say.
     pub taken: Option<i64>,
+    /// The restore that has the claims of an imported list. The merge ends it, unless an entry fails.
+    #[serde(skip)]
+    pub import: Option<RestoreId>,
 }
 
 #[derive(Deserialize)]
@@ -129,6 +132,8 @@ struct FolderLevel {
     is_added: bool,
     /// Whether the folder is hidden from the report's reader.
     is_hidden: bool,
+    /// Whether the folder or an ancestor has expired, so that its contents are left out on purpose.
+    has_expired: bool,
     place: MergeTarget,
     /// What [`TreeMerge::files_read`] will be after the last file of a folder that has a pin. Other folders may have
     /// been in use while the list was written.
@@ -215,8 +220,12 @@ impl Files {
             list_pins: HashMap::new(),
             files_read: 0,
         });
-        while let Some(saved) = entries.try_next().await? {
-            Box::pin(merge.take(saved)).await?;
+        while let Some(saved) = entries.next().await {
+            if saved.is_err() {
+                // A damaged list would stop here every time.
+                merge.queue.flush().await?;
+            }
+            Box::pin(merge.take(saved?)).await?;
         }
         Box::pin(merge.finish()).await
     }
@@ -232,6 +241,7 @@ impl TreeMerge {
         self.files_read += u64::from(!saved.record.entry.is_folder());
         let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
         if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
+            self.queue.failed_pins.extend(saved.record.entry.keeper.map(|pin| pin.0));
             let name = saved.record.entry.name;
             self.queue.hides_names = self.reader.is_some();
             self.queue.fail(name, &Error::not_found("its folder is not in the backup"));
@@ -245,6 +255,7 @@ impl TreeMerge {
                 is_removed: folder == REMOVED,
                 is_added: false,
                 is_hidden: false,
+                has_expired: false,
                 place: MergeTarget::At(Destination { id: folder, ..Destination::default() }),
                 files_end: 0,
                 deferred: Vec::new(),
@@ -309,13 +320,14 @@ impl TreeMerge {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
             _ => joined(&parent.path, &entry.name),
         };
-        let (is_folder, name, pin) = (entry.is_folder(), entry.name.clone(), list_pins::folder_pin(entry));
+        let (is_folder, name, pin) = (entry.is_folder(), entry.name.clone(), entry.keeper.map(|pin| pin.0));
         let mut level = FolderLevel {
             saved_id: entry.id,
             path,
             is_removed: parent.is_removed,
             is_added: parent.is_added || entry.own_pin().is_some() && *claim != Claim::Ordinary,
             is_hidden,
+            has_expired: parent.has_expired,
             place: MergeTarget::Skipped,
             files_end: if saved.is_ancestor || pin.is_none() {
                 0
@@ -325,7 +337,7 @@ impl TreeMerge {
             deferred: Vec::new(),
         };
         if matches!(parent.place, MergeTarget::Skipped) {
-            self.queue.failed_pins.extend(pin);
+            self.queue.failed_pins.extend(pin.filter(|_| !level.has_expired));
         } else {
             match Box::pin(self.place(saved, &mut level, may_defer)).await {
                 Err(error) if error.kind().is_deterministic() => {
@@ -342,6 +354,7 @@ impl TreeMerge {
 
     async fn place(&mut self, mut saved: SavedEntry, level: &mut FolderLevel, may_defer: bool) -> Result<()> {
         if self.has_expired(&mut saved.record)? {
+            level.has_expired = true;
             self.queue.report_change(MergeChange::new(ChangeKind::Expired, &level.path));
             return self.note_gap(&saved.record.entry.name).await;
         }
@@ -516,7 +529,7 @@ impl TreeMerge {
         if is_public {
             ops.extend(self.files.tree.noting_shared(entry.cid().as_ref().map(mark_id))?);
         }
-        self.queue.place((to, name), list_pins::folder_pin(entry), ops, change).await?;
+        self.queue.place((to, name), entry.keeper, ops, change).await?;
         rebuilds |= self.level().is_removed;
         Ok(Destination {
             id: entry.id,
@@ -565,7 +578,7 @@ impl TreeMerge {
             ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
             self.files.end_marks(&node).await?;
         }
-        self.queue.place((to, name), list_pins::folder_pin(&saved.record.entry), ops, change).await?;
+        self.queue.place((to, name), saved.record.entry.keeper, ops, change).await?;
         if node.is_folder() {
             self.queue.flush().await?;
         }
@@ -677,7 +690,17 @@ impl TreeMerge {
                 self.files.commit(ops).await?;
             }
         }
+        let mut is_unfinished = false;
+        if let Some(id) = self.rules.import {
+            if is_whole {
+                self.files.release_claims(id, true, &self.queue.failed_pins, &mut drop).await?;
+            } else {
+                self.files.forget_empty_restore(id).await;
+            }
+            is_unfinished = self.files.tree.restores()?.iter().any(|(known, _)| *known == id);
+        }
         Ok(TreeReport {
+            is_unfinished,
             folders: self.folders.into_iter().collect(),
             has_shared_origin: self.has_shared_origin,
             released,

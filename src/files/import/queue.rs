@@ -6,7 +6,7 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_state::tree::{EntryId, Lookup as _, Op, OpBatch};
+use pinfold_state::tree::{EntryId, Lookup as _, Op, OpBatch, StoredCid};
 use std::collections::{HashMap, HashSet};
 
 /// Most changes that are listed, in a full report and in a brief one; more are counted.
@@ -16,7 +16,7 @@ const MAX_LISTED_BRIEFLY: usize = 500;
 struct PlacedEntry {
     /// Its folder and the key of its name, if that folder's CID lists it.
     listed_as: Option<(EntryId, Vec<u8>)>,
-    pin: Option<Cid>,
+    pin: Option<StoredCid>,
 }
 
 pub(super) struct CommitQueue {
@@ -28,7 +28,7 @@ pub(super) struct CommitQueue {
     names: HashSet<(EntryId, Vec<u8>)>,
     /// The items that put an entry into a folder.
     placed: HashMap<usize, PlacedEntry>,
-    /// The pins of folders of which an entry has not come back.
+    /// The pins of the entries that have not come back.
     pub(super) failed_pins: HashSet<Cid>,
     is_dry_run: bool,
     has_committed: bool,
@@ -61,7 +61,7 @@ impl CommitQueue {
     pub(super) async fn place(
         &mut self,
         (to, name): (&Destination, Name),
-        pin: Option<Cid>,
+        pin: Option<StoredCid>,
         ops: Vec<Op>,
         change: MergeChange,
     ) -> Result<()> {
@@ -128,7 +128,7 @@ impl CommitQueue {
         };
         let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
         let refused = placed.iter().filter(|(index, _)| refusals[**index].is_some());
-        self.failed_pins.extend(refused.filter_map(|(_, entry)| entry.pin));
+        self.failed_pins.extend(refused.filter_map(|(_, entry)| entry.pin.map(|pin| pin.0)));
         for (change, refusal) in changes.into_iter().zip(refusals) {
             match (change, refusal) {
                 (Some(change), None) => self.record(change),

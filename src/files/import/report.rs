@@ -27,6 +27,9 @@ pub struct TreeReport {
     pub has_shared_origin: bool,
     /// The imported pins of folders that were ended, because no entry needs them.
     pub released: u64,
+    /// Whether an import still has claims, for the entries that have not come back.
+    #[serde(skip)]
+    pub is_unfinished: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

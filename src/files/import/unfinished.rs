@@ -15,6 +15,7 @@ use pinfold_state::tree::{
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 use std::time::Duration;
 
 /// How long an abandoned restore keeps its claims.
@@ -76,6 +77,19 @@ impl Files {
         Ok(Files { is_restoring: self.tree.restores()?.iter().all(|(other, _)| Some(*other) == id), ..self })
     }
 
+    /// The same for the import of a list.
+    pub(crate) fn importing(self, id: RestoreId) -> Result<Files> {
+        Files { has_only_list: true, ..self }.restoring(Some(id))
+    }
+
+    /// Ends a restore if it has no claim. It expires otherwise, so a failure is only logged.
+    #[boxed]
+    pub(crate) async fn forget_empty_restore(&self, id: RestoreId) {
+        if let Err(error) = self.commit(vec![Op::Restore(RestoreStep::End(id))]).await {
+            log::debug!(target: "cluster", "a failed import stays listed as unfinished: {error}");
+        }
+    }
+
     /// Hides the content that was private in the backup, or whose folder is private by now.
     #[boxed]
     pub async fn hide_restored(
@@ -127,11 +141,22 @@ impl Files {
 
     /// Ends a restore, and calls `freed` with each pin that goes with it. If it `is_complete`, the other pins
     /// get their public marks back.
-    #[boxed]
     pub async fn end_restore(
         &self,
         id: RestoreId,
         is_complete: bool,
+        freed: &mut (dyn FnMut(StoredCid) + Send),
+    ) -> Result<()> {
+        self.release_claims(id, is_complete, &HashSet::new(), freed).await
+    }
+
+    /// The same, but the restore goes on if it has a claim on one of the `spared` pins.
+    #[boxed]
+    pub(super) async fn release_claims(
+        &self,
+        id: RestoreId,
+        is_complete: bool,
+        spared: &HashSet<Cid>,
         freed: &mut (dyn FnMut(StoredCid) + Send),
     ) -> Result<()> {
         self.principal.check_admin("end a restore")?;
@@ -141,7 +166,9 @@ impl Files {
             let page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
             let Some((last, ..)) = page.last() else { break };
             after = Some(*last);
-            for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
+            let ending =
+                page.into_iter().filter(|(cid, claim, _)| claim.restore == id && !spared.contains(cid));
+            for (cid, claim, is_partial) in ending {
                 let pin = || self.service.local.find(&cid);
                 if !self.tree.needs(&cid)? {
                     pin()?.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
@@ -168,36 +195,45 @@ impl Files {
         self.commit(batch.take()).await
     }
 
-    /// The pins that wait for entries without a restore's claim, and since when. An import of a list takes no claims, and a
-    /// restore takes none on a pin that other entries keep.
-    fn unclaimed_pins(&self) -> Result<Vec<(Cid, Option<Timestamp>)>> {
-        let mut waiting = Vec::new();
-        for (pin, since) in unfinished_folders::pins(&self.tree)? {
-            if self.tree.restore_claim(&pin)?.is_none() && deleted_files::awaits_entries(&self.tree, &pin)? {
-                waiting.push((pin, since));
+    /// The pins that wait for entries without a restore's claim, and since when. A restore takes none on a pin that other
+    /// entries keep, and the import of a list may take none at all.
+    async fn unclaimed_pins(&self) -> Result<Vec<(Cid, Option<Timestamp>)>> {
+        let tree = self.tree.clone();
+        runtime::unblock(move || {
+            let mut waiting = Vec::new();
+            for (pin, since) in unfinished_folders::pins(&tree)? {
+                if tree.restore_claim(&pin)?.is_none() && deleted_files::awaits_entries(&tree, &pin)? {
+                    waiting.push((pin, since));
+                }
             }
+            Ok(waiting)
+        })
+        .await
+    }
+
+    /// Lets the leader prune these pins.
+    async fn give_up(&self, pins: Vec<Cid>) -> Result<()> {
+        for some in pins.chunks(Command::MAX_BATCH - 1) {
+            let missing = some.iter().map(|pin| Op::MissingFiles(StoredCid(*pin)));
+            self.commit(missing.chain([Op::Review]).collect()).await?;
         }
-        Ok(waiting)
+        Ok(())
     }
 
-    async fn give_up(&self, pin: Cid) -> Result<()> {
-        self.commit(vec![Op::MissingFiles(StoredCid(pin)), Op::Review]).await
-    }
-
-    /// Gives up what unfinished restores have not put in place. Returns their number, in which imports count as one.
+    /// Gives up what unfinished restores have not put in place. Returns their number, in which all imports without claims
+    /// count as one.
     #[boxed]
     pub async fn discard_restores(&self) -> Result<usize> {
         self.principal.check_admin("end a restore")?;
-        let (restores, unclaimed) = (self.tree.restores()?, self.unclaimed_pins()?);
-        for (pin, _) in &unclaimed {
-            self.give_up(*pin).await?;
-        }
-        for (id, _) in &restores {
-            self.end_restore(*id, false, &mut drop).await?;
-        }
+        let (restores, unclaimed) = (self.tree.restores()?, self.unclaimed_pins().await?);
         let count = restores.len().max(usize::from(!unclaimed.is_empty()));
+        // The record comes first, because a failure halfway has already given up content.
         for _ in 0..count {
             self.audit("discarded an unfinished restore").await;
+        }
+        self.give_up(unclaimed.into_iter().map(|(pin, _)| pin).collect()).await?;
+        for (id, _) in &restores {
+            self.end_restore(*id, false, &mut drop).await?;
         }
         Ok(count)
     }
@@ -219,12 +255,14 @@ impl Files {
         if !self.tree.restores()?.is_empty() {
             return Ok(());
         }
-        for (pin, since) in self.unclaimed_pins()? {
+        let mut abandoned = Vec::new();
+        for (pin, since) in self.unclaimed_pins().await? {
             let Some(since) = since else { continue };
-            if self.is_abandoned(since).await? {
-                self.give_up(pin).await?;
-                log::info!(target: "cluster", "gave up the rest of a folder whose restore was abandoned a week ago");
-            }
+            abandoned.extend(self.is_abandoned(since).await?.then_some(pin));
+        }
+        if !abandoned.is_empty() {
+            self.give_up(abandoned).await?;
+            log::info!(target: "cluster", "gave up the rest of the folders whose restore was abandoned a week ago");
         }
         Ok(())
     }

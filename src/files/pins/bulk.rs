@@ -16,6 +16,7 @@
 //! read faster than the majority commits.
 
 mod direct_pins;
+mod file_pins;
 mod overrides;
 mod paths;
 mod preview;
@@ -41,7 +42,8 @@ use pinfold_base::types::PinJson;
 use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
-use pinfold_state::tree::Lookup as _;
+use pinfold_state::tree::transfer::interim_time;
+use pinfold_state::tree::{Lookup as _, RestoreClaim, RestoreId};
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -151,6 +153,8 @@ impl ImportSummary {
 struct Importer {
     files: Files,
     options: PinOptions,
+    /// The restore that claims the [pins of files](file_pins).
+    restore: Option<RestoreId>,
 }
 
 /// A pin that is ready to commit, with its line number.
@@ -158,6 +162,8 @@ struct ReadyPin {
     line: u64,
     pin: Pin,
     new: bool,
+    /// Set if it is to be no plain pin.
+    claim: Option<RestoreClaim>,
 }
 
 /// A pin that may lose holders, which must be consulted first.
@@ -235,6 +241,26 @@ impl FileService {
         self.import_as(self.view(by), lines, options).await
     }
 
+    /// The same for an export whose tree will follow, and end the restore `id`.
+    pub async fn import_with_claims<S>(
+        self: &Arc<Self>,
+        (by, id): (Principal, RestoreId),
+        lines: S,
+        options: PinOptions,
+    ) -> Result<ImportSummary>
+    where
+        S: Stream<Item = Result<ListEntry>> + Unpin,
+    {
+        by.check_admin("pin")?;
+        let files = self.view(by).importing(id)?;
+        let importer = Importer { files: files.clone(), options, restore: Some(id) };
+        let imported = self.run_import(importer, lines).await;
+        if imported.is_err() {
+            files.forget_empty_restore(id).await;
+        }
+        imported
+    }
+
     pub async fn import_as<S>(
         self: &Arc<Self>,
         files: Files,
@@ -244,15 +270,23 @@ impl FileService {
     where
         S: Stream<Item = Result<ListEntry>> + Unpin,
     {
+        self.run_import(Importer { files, options, restore: None }, lines).await
+    }
+
+    async fn run_import<S>(self: &Arc<Self>, importer: Importer, lines: S) -> Result<ImportSummary>
+    where
+        S: Stream<Item = Result<ListEntry>> + Unpin,
+    {
+        let Importer { files, options, .. } = &importer;
         files.principal.check_admin("pin")?;
         self.local.check_writable()?;
-        let (fewest, _) = self.check_list_options(&options)?;
+        let (fewest, _) = self.check_list_options(options)?;
         self.local.check_clock(options.expire_at).await?;
         self.metrics.until_settled(fewest).await;
         // Lines whose pins exist are skipped, so the state must include every acknowledged unpin.
         self.local.catch_up().await?;
         let mut pending = PendingBatches::default();
-        let importer = Arc::new(Importer { files, options });
+        let importer = Arc::new(importer);
         let ended = self.take_all(lines, importer.clone(), &mut pending).await;
         let drained = pending.drain_to(0).await;
         let PendingBatches { total, upto, .. } = pending;
@@ -343,7 +377,7 @@ impl FileService {
     }
 
     fn check_now(&self, batch: &[ListEntry], importer: &Importer) -> Result<CheckedBatch> {
-        let Importer { files, options } = importer;
+        let Importer { files, options, .. } = importer;
         let members = self.local.holder_ids();
         let candidates = self.metrics.candidate_set();
         let keeps = options.keep != KeptOptions::default();
@@ -373,6 +407,14 @@ impl FileService {
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.summary.lines += 1;
+            if let Some(restore) = importer.claimant(entry).filter(|_| is_for_files) {
+                match wanted.and_then(|pin| importer.claiming(restore, (line, pin), &candidates)) {
+                    Ok(Some(ready)) => checked.ready.push(ready),
+                    Ok(None) => checked.summary.unchanged += 1,
+                    Err(error) => checked.summary.refuse(line, &error),
+                }
+                continue;
+            }
             let mut pin = match wanted.and_then(|pin| importer.check_rights(pin)) {
                 Ok(pin) => pin,
                 Err(error) => {
@@ -394,6 +436,9 @@ impl FileService {
             if is_for_files && existing.as_ref().is_some_and(serves_entries) {
                 checked.summary.unchanged += 1;
                 continue;
+            }
+            if is_for_files {
+                pin.timestamp = interim_time(pin.timestamp.secs);
             }
             // This cluster has pruned the folder, so its entries get other pins. This one has files that are gone or private.
             if is_for_files && new && !options.is_public() && files.tree.bundle(&cid)?.pin.0 != cid {
@@ -445,7 +490,7 @@ impl FileService {
                 }
                 if pin == kept {
                     drafted.insert(cid, checked.ready.len());
-                    checked.ready.push(ReadyPin { line, pin, new });
+                    checked.ready.push(ReadyPin { line, pin, new, claim: None });
                     continue;
                 }
             }
@@ -457,7 +502,7 @@ impl FileService {
                 continue;
             }
             checked.expires |= !pin.expire_at.is_zero();
-            let ready = ReadyPin { line, pin, new };
+            let ready = ReadyPin { line, pin, new, claim: None };
             // An earlier line of this batch will change this pin, and its holders are not known yet.
             let open = checked.shrinking.iter().any(|shrinking| shrinking.ready.pin.cid == cid);
             match settle(ready, existing, open, options, &candidates) {
@@ -540,6 +585,7 @@ impl FileService {
     /// Commits a checked batch. If it conflicts with a concurrent change, its pins are retried one by one.
     async fn commit_batch(&self, checked: CheckedBatch, files: Files) -> Result<ImportSummary> {
         let CheckedBatch { mut ready, shrinking, repins, mut summary, .. } = checked;
+        file_pins::commit_claims(&files, &mut ready, &mut summary).await?;
         for (line, cid, options) in repins {
             match Box::pin(files.pin(cid, options)).await {
                 Ok(_) => summary.changed += 1,

@@ -138,7 +138,7 @@ impl Files {
 
     /// Whether this was deleted from a restricted folder, and the caller has not brought it back.
     fn is_hidden_garbage(&self, cid: &Cid) -> Result<bool> {
-        Ok(!self.is_restoring
+        Ok((!self.is_restoring || self.has_only_list)
             && !self.is_adopting
             && hidden_garbage::contains(&self.tree, cid)?
             && !self.has_supplied(cid))

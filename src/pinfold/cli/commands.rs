@@ -1118,7 +1118,7 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &[], "list what would change, and change nothing"),
         no_accounts: bool = Flag::switch("no-accounts", &[], "restore only files and pins"),
         only: Option<String> = Flag::value("only", &[], "PATH", "restore nothing but this file or folder"),
-        discard: bool = Flag::switch("discard", &[], "give up what interrupted restores have not put in place; takes no FOLDER"),
+        discard: bool = Flag::switch("discard", &[], "give up what interrupted restores and imports have not put in place; takes no FOLDER"),
         [from: Option<String>]
     }
 

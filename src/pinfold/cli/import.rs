@@ -8,6 +8,8 @@ use super::ctl::Ctl;
 use super::pinning::PinWords;
 use super::text::pin as pin_text;
 use super::{commands, service_import};
+use pinfold_backup::restore::ListClaims;
+use pinfold_base::advice::here;
 use pinfold_base::log::plain;
 use pinfold_base::text::counted;
 use pinfold_client::failure::{Failure, Outcome};
@@ -57,7 +59,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
                 return Err(failed(io::Error::from(io::ErrorKind::IsADirectory)));
             }
             if meta.is_file() && !args.dry_run {
-                return send_file(ctl, &query, file, path, has_options);
+                return send_file(ctl, query, file, path, (has_options, args.public));
             }
             (Box::new(file), meta.len())
         }
@@ -67,18 +69,34 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
 
 /// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which
 /// become files unless options have made other pins of them.
-fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_options: bool) -> Outcome {
+fn send_file(
+    ctl: &mut Ctl<'_>,
+    mut query: Query,
+    mut file: File,
+    name: &str,
+    (has_options, is_public): (bool, bool),
+) -> Outcome {
     let failed = |e: io::Error| Failure::file(format!("reading {name}"), &e);
     let end = end_of_pins(BufReader::new(&file)).map_err(failed)?;
     let total = end.unwrap_or(file.metadata().map_err(failed)?.len());
     file.rewind().map_err(failed)?;
-    let source = Box::new(file.try_clone().map_err(failed)?.take(end.unwrap_or(u64::MAX)));
-    let pinned = send(ctl, query, ListUpload { source, name, total }, false);
+    let pins = file.try_clone().map_err(failed)?.take(end.unwrap_or(u64::MAX));
+    // The end of a restore would not bring back a public mark that has ended here before.
+    let claims = if end.is_some() && !is_public { ListClaims::begin(&ctl.client, &file)? } else { None };
+    let mut tree_query = Query::default();
+    for query in [&mut query, &mut tree_query] {
+        query.option("restore", claims.as_ref().map(|claims| claims.restore));
+    }
+    let source: Box<dyn Read + Send> = match claims {
+        Some(claims) => Box::new(claims.marking(pins)),
+        None => Box::new(pins),
+    };
+    let pinned = send(ctl, &query, ListUpload { source, name, total }, false);
     if !matches!(pinned, Ok(()) | Err(Failure::Found)) {
         return pinned;
     }
     if end.is_some() {
-        print_tree(&send_tree(ctl, "/tree", file, name)?)?;
+        print_tree(&send_tree(ctl, &tree_query.on("/tree"), file, name)?)?;
     } else if !has_options && has_versions(&mut file).map_err(failed)? {
         match send_tree(ctl, "/tree?convert=true&versions=true", file, name) {
             Ok(done) => writeln!(io::stderr(), "files and folders: {} made from versions", done["restored"])?,
@@ -109,7 +127,10 @@ fn print_tree(done: &serde_json::Value) -> Outcome {
         let [path, why] = ["path", "detail"].map(|field| plain(failure[field].as_str().unwrap_or_default()));
         writeln!(io::stderr(), "not restored: {path}: {why}")?;
     }
-    if failures.is_empty() {
+    if done["unfinished"] == true {
+        writeln!(io::stderr(), "{}", here("their content is kept for a week: import the list again by then, or give it up with `pinfold restore --discard`"))?;
+    }
+    if *skipped == 0 {
         Ok(())
     } else {
         Err(Failure::Found)

@@ -26,26 +26,34 @@ fn key(pin: &Cid) -> Vec<u8> {
     [rows::DEEPENED, &pin.to_bytes()].concat()
 }
 
+/// What decides whether the content of a deepened pin is shared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Deepening {
+    /// It shares only what its files do.
+    Files,
+    /// It has requests, which share all of it.
+    Requests,
+}
+
+/// `None` if a pin is not deepened.
+pub fn deepening(state: &impl Lookup, pin: &Cid) -> Result<Option<Deepening>> {
+    Ok(state.row(&key(pin))?.map(|row| if row == REQUESTED { Deepening::Requests } else { Deepening::Files }))
+}
+
 pub fn is_deepened(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(state.row(&key(pin))?.is_some())
+    Ok(deepening(state, pin)?.is_some())
+}
+
+pub fn depends_on_files(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+    Ok(deepening(state, pin)? == Some(Deepening::Files))
 }
 
 pub(crate) fn set_deepened(txn: &mut Transaction, pin: &Cid, on: bool) -> Result<()> {
     txn.replace(key(pin), on.then(Vec::new))
 }
 
-/// Whether a deepened pin has requests that share all of its content.
-pub fn is_requested(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(state.row(&key(pin))?.is_some_and(|row| row == REQUESTED))
-}
-
 pub(crate) fn set_requested(txn: &mut Transaction, pin: &Cid) -> Result<()> {
     txn.replace(key(pin), Some(REQUESTED.to_vec()))
-}
-
-/// Whether a pin is deepened, and so shares only what its files do.
-pub fn depends_on_files(state: &impl Lookup, pin: &Cid) -> Result<bool> {
-    Ok(state.row(&key(pin))?.is_some_and(|row| row != REQUESTED))
 }
 
 /// Whether a pin is deepened and shares nothing, although it has no private mark: its requests have ended.
@@ -53,18 +61,21 @@ pub fn is_withheld(state: &impl Lookup, pin: &Cid) -> Result<bool> {
     Ok(depends_on_files(state, pin)? && !state.needs(pin)?)
 }
 
-/// An export has no deepened pins. It marks one as private, unless a common folder has all of its content.
-pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<Pin> {
+/// An export has no deepened pins. It marks one as private, unless a common folder has all of its content. Also returns
+/// whether a restore can undo that, because the pin's requests deepen it again.
+pub(super) fn for_export(tree: &Tree, mut pin: Pin) -> Result<(Pin, bool)> {
     let cid = pin.cid;
+    if pin.only_requested || pin.mark() == Some(false) {
+        return Ok((pin, false));
+    }
+    let Some(deepening) = deepening(tree, &cid)? else { return Ok((pin, false)) };
     let is_whole = |path: NodePath| Ok(path.shows_to_everybody(&cid));
     if pin.mark().is_none()
-        && !pin.only_requested
-        && depends_on_files(tree, &cid)?
         && (deleted_files::may_be_missing(tree, &cid)? || !tree.any_user(&cid, is_whole)?)
     {
         pin.set_mark(Some(false));
     }
-    Ok(pin)
+    Ok((pin, deepening == Deepening::Requests))
 }
 
 /// The kind of claim that asks for all of a pin's content.

@@ -10,7 +10,7 @@ use crate::claims::{ClaimShare, Claims};
 use crate::codec::{check_cid, FORMAT_19};
 use crate::store::record;
 use crate::transaction::ApplyResult;
-use crate::{Event, Pin};
+use crate::{Event, Pin, PinMode};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -120,6 +120,14 @@ pub trait RestoreLookup: Lookup {
     /// Whether nothing but a restore keeps a pin.
     fn is_only_restored(&self, pin: &Pin) -> Result<bool> {
         Ok(pin.is_only_filed() && self.restore_claim(&pin.cid)?.is_some() && !self.needs(&pin.cid)?)
+    }
+
+    /// Whether a CID stays without the claim `wanted`: entries keep all of it, or another restore has brought more of it.
+    fn is_kept_without(&self, wanted: &RestoreClaim, cid: &Cid, pin: Option<&Pin>) -> Result<bool> {
+        match self.restore_claim(cid)? {
+            Some(known) => Ok(known.restore != wanted.restore && known.bytes > wanted.bytes),
+            None => Ok(pin.is_some_and(|pin| pin.mode == PinMode::Recursive) && self.needs(cid)?),
+        }
     }
 
     /// Whether unfinished restores hide any content.

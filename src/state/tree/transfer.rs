@@ -10,6 +10,7 @@ use super::{
     LINKED, REMOVED, ROOT,
 };
 use crate::{Pin, PinMode, PinReader};
+use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{json, PinJson};
@@ -21,6 +22,8 @@ const LINE: usize = 64 << 10;
 const FIELD: &[u8] = b",\"tree\":[";
 /// No line of an export is longer.
 const MAX_LINE: u64 = 4 << 20;
+/// How `pin import` begins the line of a pin whose entries will follow.
+pub const AWAITS_ENTRIES: &[u8] = br#"{"awaits_entries":true,"#;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct EntryRecord {
@@ -28,8 +31,7 @@ pub struct EntryRecord {
     pub entry: Entry,
     /// The CIDs that the entry needs and that have no plain pin.
     owns: Vec<StoredCid>,
-    /// The creation times of `owns`, in seconds. A plain pin with another time was not created by this
-    /// import.
+    /// The creation times of `owns`, in seconds. See [`interim_time`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pinned: Vec<i64>,
     #[serde(default)]
@@ -63,11 +65,6 @@ impl EntryRecord {
         if let Claim::Added(added) = &mut self.claim {
             added.unmark();
         }
-    }
-
-    /// Whether it says when its pins were made, as exports do from 0.12 on.
-    pub fn has_pin_times(&self) -> bool {
-        !self.pinned.is_empty()
     }
 
     /// Clears the entry's references to pins that do not exist. Returns false for a file that is left without
@@ -121,30 +118,45 @@ impl EntryRecord {
         Ok(ops)
     }
 
+    /// The plain pins of the CIDs that it owns, each with its saved time.
+    fn plain_pins(&self, tree: &Tree) -> Result<Vec<(Pin, Option<i64>)>> {
+        let (pins, mut plain) = (PinReader::new(tree.0.clone()), Vec::new());
+        for (at, cid) in self.owns.iter().take(2).enumerate() {
+            let pin = pins.get(&cid.0)?.filter(|pin| !pin.only_requested && pin.mode == PinMode::Recursive);
+            plain.extend(pin.map(|pin| (pin, self.pinned.get(at).copied())));
+        }
+        Ok(plain)
+    }
+
+    /// Whether an import has made a plain pin of this CID only for the entries that need it.
+    pub fn has_interim_pin(&self, tree: &Tree, cid: &Cid) -> Result<bool> {
+        let is_interim = |(pin, saved): &(Pin, Option<i64>)| pin.cid == *cid && is_interim(pin, *saved);
+        Ok(self.plain_pins(tree)?.iter().any(is_interim) && !tree.needs(cid)?)
+    }
+
     /// The operations that hand over to this entry the plain pins that the import created only for it.
     pub fn handovers(&self, tree: &Tree) -> Result<Vec<Op>> {
-        let pins = PinReader::new(tree.0.clone());
         let mut ops = Vec::new();
-        for (at, cid) in self.owns.iter().take(2).enumerate() {
-            let Some(pin) = pins.get(&cid.0)? else { continue };
-            let saved_time = self.pinned.get(at);
-            let is_imported = !pin.only_requested
-                && pin.mode == PinMode::Recursive
-                && saved_time.is_none_or(|then| *then == pin.timestamp.secs);
-            // A restore creates no plain pin, but its claim makes a direct one recursive and either deepened or private.
-            let may_be_older = || {
-                let is_doubtful = saved_time.is_none()
-                    || pin.mark() == Some(false)
-                    || direct_pins::is_deepened(tree, &cid.0)?;
-                Ok::<_, Error>(is_doubtful && tree.restore_claim(&cid.0)?.is_some())
-            };
+        for (pin, saved_time) in self.plain_pins(tree)? {
+            // The pins of a list before 0.12 cannot be told from a user's. Whatever takes a claim makes no plain pin.
+            let is_imported = is_interim(&pin, saved_time)
+                || saved_time.is_none() && tree.restore_claim(&pin.cid)?.is_none();
             // The import creates no plain pin for a CID that already has entries.
-            if is_imported && !tree.needs(&cid.0)? && !may_be_older()? {
-                ops.push(Op::TakeOver(*cid, 0));
+            if is_imported && !tree.needs(&pin.cid)? {
+                ops.push(Op::TakeOver(StoredCid(pin.cid), 0));
             }
         }
         Ok(ops)
     }
+}
+
+/// The time of a plain pin that an import makes of a pin that only files had. A user's pin can have the saved time itself.
+pub fn interim_time(saved: i64) -> Timestamp {
+    Timestamp::from_secs(saved.max(2) - 1)
+}
+
+fn is_interim(pin: &Pin, saved_time: Option<i64>) -> bool {
+    saved_time.is_some_and(|saved| interim_time(saved).secs == pin.timestamp.secs)
 }
 
 #[derive(Serialize)]
@@ -157,6 +169,9 @@ struct ExportedPin {
     /// Only share links keep it. An export lacks those, and a plain pin would show it to everybody.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     only_linked: bool,
+    /// Lets a restore turn the plain pin back into a direct one, which its requests then [deepen](direct_pins).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    was_direct: bool,
 }
 
 /// A pin as a line of an export. An added entry brings its own expiry.
@@ -174,6 +189,7 @@ fn exported(pin: &Pin) -> ExportedPin {
         pin: PinJson { expire_at, only_requested: pin.only_requested, ..pin.to_json() },
         replaced_by: None,
         only_linked: false,
+        was_direct: false,
     }
 }
 
@@ -358,11 +374,12 @@ impl Tree {
         let (linked, has_links) = (self.clone(), self.is_empty(LINKED) != Ok(true));
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
-            let Some(pin) = &last else { return Ok(None) };
+            let Some((pin, was_direct)) = &last else { return Ok(None) };
             let only_linked = has_links
                 && !pin.has_open_claim()
                 && !linked.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
-            let mut line = json::to_vec(&ExportedPin { only_linked, ..exported(pin) })?;
+            let mut line =
+                json::to_vec(&ExportedPin { only_linked, was_direct: *was_direct, ..exported(pin) })?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
                 let (start, mut gap) = (line.len(), FIELD);

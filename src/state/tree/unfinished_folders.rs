@@ -1,4 +1,4 @@
-//! The folders that a restore or an import has created with their saved CIDs, and has not filled yet.
+//! The folders that a restore or an import has created with their saved pins, and has not filled yet.
 //!
 //! Each has a row from the command that creates it until its last entry is back, so a stop at any point leaves the row. The
 //! row holds the time of the last run that has reached the folder. The import of a list may also record a file, for the
@@ -20,7 +20,7 @@ fn key(keeper: &Cid, folder: EntryId) -> Vec<u8> {
     [prefix(keeper), folder.to_be_bytes().to_vec()].concat()
 }
 
-/// The folders of the rows with this prefix, and their times. A stop leaves one row for each level that was open.
+/// The folders of the rows with this prefix, and their times.
 fn folders_under(state: &impl Lookup, prefix: &[u8]) -> Result<Vec<(EntryId, Option<Timestamp>)>> {
     let (mut folders, mut after) = (Vec::new(), Vec::new());
     loop {

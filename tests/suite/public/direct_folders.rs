@@ -219,6 +219,24 @@ fn a_restore_keeps_a_request_and_a_direct_pin_apart() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn a_direct_pin_that_is_restored_with_its_request_shares_the_rest_until_that_ends() {
+    let (cluster, stranger) = public_board("--all");
+    let (board, folder) = (&cluster.peers[0], pin_root(&cluster, "folder", &[]));
+    let (backup, id) = (cluster.local("backup", &[]), request(board, &folder.root));
+    becomes(true, || stranger.gets(&folder.file));
+    board.runs(&format!("backup --content {backup}; restore {backup}"));
+    assert!(mark(board, &folder.root).is_null());
+    end_request(board, &id);
+    board.runs(&format!("pin rm {}; ipfs gc; restore {backup}; ipfs gc", folder.root));
+    becomes(true, || stranger.gets(&folder.file));
+    end_request(board, &id);
+    assert_withheld(board, &stranger, &folder.file, "a restore");
+    board.runs(&format!("pin rm {}; pin import {backup}/pinset-000001.ndjson", folder.root));
+    assert_withheld(board, &stranger, &folder.file, "a list");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_mark_of_a_replaced_direct_pin_covers_one_block() {
     let (cluster, stranger) = public_board("--marked");
     let board = &cluster.peers[0];

@@ -1,13 +1,14 @@
-//! `pin import` of a list with folders. Unlike a restore, it takes no claims, and brings no content.
+//! `pin import` of a list with folders. Unlike a restore, it brings no content, and older commands take no claims.
 
+use super::ended_marks::mark;
 use super::gateway::home;
 use super::half_restored::{without_last_file, FILES};
 use super::restoring::{catch_up, status};
 use crate::support::clock::Clock;
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
-use pinfold_base::clock::Timestamp;
-use serde_json::json;
+use crate::support::http::send;
+use serde_json::{json, Value};
 
 struct Listed {
     cluster: Cluster,
@@ -38,21 +39,60 @@ fn is_pinned(board: &Peer, cid: &str) -> bool {
     board.request("GET", &format!("/allocations/{cid}")).expect("an answer").0 == 200
 }
 
-fn stop_import(board: &Peer, list: &str) {
-    stop_import_after(board, list, "trip/in");
+/// Imports a list, and returns whether that has succeeded.
+type Import = fn(&Peer, &str) -> bool;
+
+const IMPORTS: [Import; 2] = [with_claims, with_plain_pins];
+
+fn with_claims(board: &Peer, list: &str) -> bool {
+    board.ctl(&["pin", "import", list]).status.success()
 }
 
-fn stop_import_after(board: &Peer, list: &str, path: &str) {
+/// What commands before 0.38 do.
+fn with_plain_pins(board: &Peer, list: &str) -> bool {
+    let list = std::fs::read(list).expect("a list");
+    board.fed(&["pin", "import", "-"], &list).status.success()
+        && send(board.rest(), "POST", "/tree", &[], Some(&list)).expect("an answer").status == 200
+}
+
+fn stop_import_after(board: &Peer, (import, list): (Import, &str), path: &str) {
     // `ls` would also look into the plain pin.
     let is_missing = |_: &usize| board.dav(&format!("PROPFIND {path}"), &[("Depth", "0")], "").status != 207;
     for commits in (1..).take_while(is_missing) {
-        board.stopping_after(commits, || board.refuses(&["pin", "import", list], "PINFOLD_TEST_COMMITS"));
+        assert!(!board.stopping_after(commits, || import(board, list)), "no stop after {path}");
     }
+}
+
+fn assert_is_finished(board: &Peer) {
+    assert_eq!(board.does(&["restore", "--discard"]), "discarded 0 unfinished restores");
+}
+
+/// A copy of a list, with changed lines.
+fn edited(list: &str, edit: impl Fn(&mut Value)) -> String {
+    let whole = std::fs::read_to_string(list).expect("a list");
+    let lines = whole.lines().map(|line| {
+        let mut line = serde_json::from_str(line).expect("JSON");
+        edit(&mut line);
+        format!("{line}\n")
+    });
+    let copy = list.replace("pinset-000001", "edited");
+    std::fs::write(&copy, String::from_iter(lines)).expect("written");
+    copy
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_stopped_import_keeps_its_content_until_it_is_repeated() {
+    keeps_its_content(with_claims);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_stopped_import_without_claims_keeps_its_content_too() {
+    keeps_its_content(with_plain_pins);
+}
+
+fn keeps_its_content(import: Import) {
     const PRUNING: &str = "rm trip/a; removed --empty";
     for (before, stop, meanwhile, file) in [
         ("", "trip/in", "restore OTHER", "trip/in/z"),
@@ -78,11 +118,12 @@ fn a_stopped_import_keeps_its_content_until_it_is_repeated() {
         let (board, other) = (&cluster.peers[0], cluster.local("other", &[]));
         board.put("note", "milk");
         board.does(&["backup", "--content", &other]);
-        stop_import_after(board, &list, stop);
+        stop_import_after(board, (import, &list), stop);
         board.runs(&meanwhile.replace("OTHER", &other).replace("LIST", &list));
         board.wait_rounds("tree-update", 3);
         assert!(is_pinned(board, &folder), "{meanwhile}");
-        board.runs(&format!("ipfs gc; pin import {list}"));
+        board.runs("ipfs gc");
+        assert!(import(board, &list), "{meanwhile}");
         assert_eq!(board.read(file), "four", "{meanwhile}");
         assert_eq!(board.does(&["restore", "--discard"]), "discarded 0 unfinished restores", "{meanwhile}");
     }
@@ -91,47 +132,57 @@ fn a_stopped_import_keeps_its_content_until_it_is_repeated() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn discarding_ends_a_stopped_import() {
-    let Listed { cluster, list, folder, .. } = listed("");
-    let board = &cluster.peers[0];
-    stop_import(board, &list);
-    let discard = || board.does(&["restore", "--discard"]);
-    assert_eq!([discard(), discard()], ["discarded 1 unfinished restore", "discarded 0 unfinished restores"]);
-    becomes(false, || is_pinned(board, &folder));
-    assert_eq!(board.read("trip/a"), "one");
+    for import in IMPORTS {
+        let Listed { cluster, list, folder, .. } = listed("");
+        let board = &cluster.peers[0];
+        stop_import_after(board, (import, &list), "trip/in");
+        let discard = || board.does(&["restore", "--discard"]);
+        assert_eq!(
+            [discard(), discard()],
+            ["discarded 1 unfinished restore", "discarded 0 unfinished restores"]
+        );
+        becomes(false, || is_pinned(board, &folder));
+        assert_eq!(board.read("trip/a"), "one");
+    }
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_stopped_import_ends_after_a_week() {
-    let Listed { mut cluster, list, folder, .. } = listed("");
-    let Some(clock) = Clock::new(&cluster.path("")) else { return };
-    let board = &mut cluster.peers[0];
-    stop_import(board, &list);
-    board.kill();
-    board.edit(|config| config["cluster"]["state_sync_interval"] = json!("200ms"));
-    clock.start(board);
-    clock.set(6 * 24 * 3_600);
-    board.wait_rounds("tree-expiry", 2);
-    board.wait_rounds("tree-update", 2);
-    assert!(is_pinned(board, &folder));
-    clock.set(8 * 24 * 3_600);
-    becomes(false, || is_pinned(board, &folder));
+    for import in IMPORTS {
+        let Listed { mut cluster, list, folder, .. } = listed("");
+        let Some(clock) = Clock::new(&cluster.path("")) else { return };
+        let board = &mut cluster.peers[0];
+        stop_import_after(board, (import, &list), "trip/in");
+        board.kill();
+        board.edit(|config| config["cluster"]["state_sync_interval"] = json!("200ms"));
+        clock.start(board);
+        clock.set(6 * 24 * 3_600);
+        board.wait_rounds("tree-expiry", 2);
+        board.wait_rounds("tree-update", 2);
+        assert!(is_pinned(board, &folder));
+        clock.set(8 * 24 * 3_600);
+        becomes(false, || is_pinned(board, &folder));
+    }
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_change_in_a_half_imported_folder_publishes_no_private_file() {
-    // The copy keeps a pruned pin of the folder, and the upload has its own.
-    for is_copy in [true, false] {
-        let Listed { cluster, list, last_file, .. } = listed(if is_copy { "cp trip/in/z ann" } else { "" });
-        let board = &cluster.peers[0];
-        if !is_copy {
-            board.does(&["add", "--into", "ann", &format!("{}/in/z", cluster.local("trip", &[]))]);
+    for import in IMPORTS {
+        // The copy keeps a pruned pin of the folder, and the upload has its own.
+        for is_copy in [true, false] {
+            let Listed { cluster, list, last_file, .. } =
+                listed(if is_copy { "cp trip/in/z ann" } else { "" });
+            let board = &cluster.peers[0];
+            if !is_copy {
+                board.does(&["add", "--into", "ann", &format!("{}/in/z", cluster.local("trip", &[]))]);
+            }
+            stop_import_after(board, (import, &list), "trip/in");
+            board.runs("public --all; mkdir trip/in/new");
+            catch_up(board, "later");
+            assert_eq!(status(board, &last_file), 404, "{is_copy}");
         }
-        stop_import(board, &list);
-        board.runs("public --all; mkdir trip/in/new");
-        catch_up(board, "later");
-        assert_eq!(status(board, &last_file), 404, "{is_copy}");
     }
 }
 
@@ -200,29 +251,152 @@ fn a_folder_inside_a_refused_one_keeps_its_pin() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn an_import_does_not_release_a_pin_that_another_list_has_made() {
+fn no_list_ends_a_users_pin_that_has_the_time_of_the_files_pin() {
+    for (command, has_changed) in
+        [("pin import LIST", true), ("pin import LIST", false), ("restore BACKUP", false), ("", true)]
+    {
+        let cluster = Cluster::of(1);
+        let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+        let folder = board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]);
+        let time = board.json("GET", &format!("/allocations/{folder}"))["timestamp"].clone();
+        board.runs(&format!("mkdir trip/new; backup --content {backup}; rm trip; removed --empty"));
+        becomes(false, || is_pinned(board, &folder));
+        // Before 0.37, `pin import` has given that time to a pin of a file's CID.
+        let pin = json!({ "cid": folder, "timestamp": time }).to_string();
+        assert!(board.fed(&["pin", "import", "-"], pin.as_bytes()).status.success());
+        if has_changed {
+            board.does(&["add", "-r", &cluster.local("other/trip", &[("more", "five")])]);
+        }
+        let list = format!("{backup}/pinset-000001.ndjson");
+        board.runs(&command.replace("LIST", &list).replace("BACKUP", &backup));
+        assert!(!command.is_empty() || with_plain_pins(board, &list));
+        board.runs("rm trip; removed --empty");
+        board.wait_rounds("tree-update", 2);
+        assert!(is_pinned(board, &folder), "{command}, {has_changed}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_import_shares_no_private_file_wherever_it_stops() {
+    let mut cluster = home(&json!({}));
+    cluster.peers[0].split_batches();
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    let [ann, bea] = ["ann", "bea"].map(|name| board.add_user(name, &[]));
+    let trip = cluster.local("trip", &FILES);
+    board.does(&["add", "-r", &trip]);
+    let diary = board.put("ann/diary", "was private");
+    let [common, later] = ["trip/a", "trip/in/z"].map(|path| board.does(&["ls", "--cid", path]));
+    board.runs(&format!("backup {backup}; rm trip ann/diary; removed --empty"));
+    becomes(true, || board.pinned_cids().is_empty());
+    board.runs(&format!("add --into ann {trip}/in/z; mkdir trip trip/in; public --all"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    let mut stops = 0;
+    while !board.stopping_after(stops, || with_claims(board, &list)) {
+        stops += 1;
+        catch_up(board, &format!("later{stops}"));
+        assert_eq!(status(board, &diary), 404, "{stops}");
+        assert_ne!(bea.status(board.rest(), &format!("GET /ipfs/{diary}")), 200, "{stops}");
+        let is_back = board.ctl(&["ls", "trip/in/z"]).status.success();
+        assert!(is_back || status(board, &later) == 404, "{stops}");
+    }
+    assert!(stops > 3, "{stops}");
+    becomes(200, || status(board, &common));
+    assert_eq!(ann.status(board.rest(), &format!("GET /ipfs/{diary}")), 200);
+    assert_is_finished(board);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_import_takes_over_the_pins_of_a_list_from_standard_input() {
+    let Listed { cluster, list, folder, .. } = listed("");
+    let board = &cluster.peers[0];
+    assert!(board.fed(&["pin", "import", "-"], &std::fs::read(&list).unwrap()).status.success());
+    board.runs(&format!("pin import {list}; mkdir trip/new; rm trip; removed --empty"));
+    becomes(false, || is_pinned(board, &folder));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_pin_stays_if_the_list_lacks_its_entry_or_that_is_refused() {
     let cluster = Cluster::of(1);
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
-    let folder = board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]);
-    let added = Timestamp::now().secs;
-    board.runs(&format!("mkdir trip/new; backup {backup}"));
-    becomes(true, || Timestamp::now().secs > added);
-    board.does(&["pin", "import", &format!("{}/list", cluster.local("own", &[("list", &folder)]))]);
-    board.runs("rm trip; removed --empty");
-    board.does(&["add", "-r", &cluster.local("trip", &[("more", "five")])]);
-    board.does(&["pin", "import", &format!("{backup}/pinset-000001.ndjson")]);
-    assert!(board.pinned_cids().contains(&folder));
+    board.runs("mkdir docs");
+    let [fitting, large, unlisted] = [("docs/a", "one"), ("docs/large", "a longer text"), ("z", "three")]
+        .map(|(path, text)| board.put(path, text));
+    board.runs(&format!("backup {backup}; rm docs/a docs/large z; removed --empty; quota docs 5B"));
+    becomes(true, || board.pinned_cids().is_empty());
+    let list = without_last_file(&format!("{backup}/pinset-000001.ndjson"));
+    board.refuses(&["pin", "import", &list], "kept for a week");
+    assert!(board.does(&["--enc", "json", "overview"]).contains("an unfinished restore keeps 1 pin"));
+    assert_eq!(
+        [&fitting, &large, &unlisted].map(|cid| board.pinned_cids().contains(cid)),
+        [true, false, true]
+    );
+    board.runs(&format!("ipfs gc; quota docs 1MB; pin import {list}"));
+    assert_eq!(board.read("docs/large"), "a longer text");
+    assert_is_finished(board);
+    assert!(is_pinned(board, &unlisted));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_import_that_has_nothing_to_wait_for_leaves_no_restore() {
+    let Listed { cluster, list, folder, .. } = listed("");
+    let board = &cluster.peers[0];
+    board.refuses(&["pin", "import", "--rmin", "3", "--rmax", "2", &list], "replication");
+    assert_is_finished(board);
+    let expired = edited(&list, |line| {
+        for record in line["tree"].as_array_mut().into_iter().flatten() {
+            if let Some(added) = record["claim"].as_object_mut().and_then(|claim| claim.values_mut().next()) {
+                added["expires"] = json!(1_000);
+            }
+        }
+    });
+    board.does(&["pin", "import", &expired]);
+    assert!(!is_pinned(board, &folder));
+    assert_is_finished(board);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_import_brings_back_the_marks_of_files() {
+    let (source, target) = (Cluster::of(1), Cluster::of(1));
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let cids = ["shared", "withheld", "plain"].map(|name| board.put(name, name));
+    board.runs(&format!("public {}; private withheld; backup {backup}", cids[0]));
+    target.peers[0].does(&["pin", "import", &format!("{backup}/pinset-000001.ndjson")]);
+    assert_eq!(cids.map(|cid| mark(&target.peers[0], &cid)), [json!("true"), json!("false"), Value::Null]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_damaged_list_brings_back_the_entries_before_the_damage() {
+    let Listed { cluster, list, .. } = listed("");
+    let (board, damaged) = (&cluster.peers[0], list.replace("pinset-000001", "damaged"));
+    let rest = json!({ "cid": "bafkqaaa", "tree": [{ "folder": "none" }] });
+    std::fs::write(&damaged, format!("{}{rest}\n", std::fs::read_to_string(&list).unwrap())).unwrap();
+    board.refuses(&["pin", "import", &damaged], "use another list");
+    board.runs("restore --discard");
+    board.wait_rounds("tree-update", 2);
+    board.runs("ipfs gc");
+    assert_eq!(board.read("trip/in/z"), "four");
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_repeated_import_finishes_a_whole_folder_that_has_moved() {
-    let Listed { cluster, list, .. } =
-        listed_between("mkdir zoo zoo/1 zoo/2 zoo/3 zoo/4 zoo/5 zoo/6 zoo/7", "rm trip zoo; removed --empty");
-    let board = &cluster.peers[0];
-    stop_import_after(board, &list, "zoo");
-    board.runs(&format!("mv trip moved; pin import {list}"));
-    assert_eq!(board.does(&["restore", "--discard"]), "discarded 0 unfinished restores");
+    for import in IMPORTS {
+        let Listed { cluster, list, .. } = listed_between(
+            "mkdir zoo zoo/1 zoo/2 zoo/3 zoo/4 zoo/5 zoo/6 zoo/7",
+            "rm trip zoo; removed --empty",
+        );
+        let board = &cluster.peers[0];
+        stop_import_after(board, (import, &list), "zoo");
+        board.runs("mv trip moved");
+        assert!(import(board, &list));
+        assert_is_finished(board);
+    }
 }
 
 #[test]

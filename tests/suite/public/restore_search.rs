@@ -17,9 +17,12 @@ const PRIVATE: [&str; 2] = ["in/y", "z"];
 /// Wherever the folder or its subfolder can be.
 const PLACES: [&str; 7] = ["trip", "trip/in", "moved", "moved/in", "copy", "copy/in", "part"];
 const STOPPED: &str = "restore OLD, which stops";
+const STOPPED_IMPORT: &str = "pin import OLD/pinset-000001.ndjson, which stops";
 const REVIEW: &str = "the leader reviews the pins";
 /// An admin on the network sends the requests.
-const COMMANDS: [&str; 30] = [
+const COMMANDS: [&str; 32] = [
+    STOPPED_IMPORT,
+    STOPPED_IMPORT,
     STOPPED,
     STOPPED,
     STOPPED,
@@ -75,9 +78,9 @@ impl Sequence<'_> {
         let new = self.cluster.local(&format!("backup{number}"), &[]);
         let line = command.replace("OLD", &old).replace("NEW", &new).replace("PLACE", place);
         let line = line.replace("CID", &self.folder).replace("START", &self.start.to_string());
-        let is_done = if command == STOPPED {
-            let commits = 1 + self.dice.below(6);
-            self.board.stopping_after(commits, || self.board.ctl(&["restore", &old])).status.success()
+        let is_done = if let Some(line) = line.strip_suffix(", which stops") {
+            let (commits, args) = (1 + self.dice.below(6), Vec::from_iter(line.split(' ')));
+            self.board.stopping_after(commits, || self.board.ctl(&args)).status.success()
         } else if command == REVIEW {
             self.board.wait_rounds("tree-update", 2);
             false

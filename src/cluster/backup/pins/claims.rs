@@ -3,9 +3,8 @@
 use super::{PendingLine, PinRestore};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::boxed;
-use pinfold_base::types::PinMode;
 use pinfold_base::{Error, Result};
-use pinfold_state::tree::{Lookup as _, RestoreClaim, RestoreLookup as _};
+use pinfold_state::tree::{RestoreClaim, RestoreLookup as _};
 use pinfold_state::Pin;
 use std::time::Duration;
 
@@ -35,15 +34,17 @@ impl PinRestore {
         let (mut accepted, mut waiting, mut claims) = (Vec::new(), Vec::new(), Vec::new());
         for line in lines.extract_if(.., |line| is_provisional || line.is_for_files) {
             let existing = line.existing.as_ref().filter(|_| !line.is_interim);
-            let known = tree.restore_claim(&line.pin.cid)?;
-            let is_kept = match known {
-                // Restoring a part of a folder must not end the claim of a restore that has all of it.
-                Some(known) => known.restore != restore && known.bytes > line.bytes,
-                None => {
-                    existing.is_some_and(|old| old.mode == PinMode::Recursive) && tree.needs(&line.pin.cid)?
-                }
+            let claim = RestoreClaim {
+                restore,
+                bytes: line.bytes,
+                needs_label: !is_provisional && line.lacks_name(),
+                was_public: line.is_public && line.may_mark,
             };
-            if is_kept {
+            let known = tree.restore_claim(&line.pin.cid)?;
+            // A claim without content has no size to compare, and may be all that keeps the other files.
+            let is_spared = self.rules.is_selective
+                && known.is_some_and(|known| known.restore != restore && known.bytes == 0);
+            if is_spared || tree.is_kept_without(&claim, &line.pin.cid, existing)? {
                 self.report.unchanged += 1;
                 accepted.push(line);
                 continue;
@@ -59,15 +60,7 @@ impl PinRestore {
                 continue;
             }
             let bytes = known.map_or(0, |known| known.bytes).max(line.bytes);
-            claims.push((
-                pin,
-                RestoreClaim {
-                    restore,
-                    bytes,
-                    needs_label: !is_provisional && line.lacks_name(),
-                    was_public: line.is_public && line.may_mark,
-                },
-            ));
+            claims.push((pin, RestoreClaim { bytes, ..claim }));
             waiting.push(line);
         }
         for (line, refusal) in waiting.into_iter().zip(self.files.claim_restored(claims).await?) {

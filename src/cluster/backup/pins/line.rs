@@ -47,6 +47,9 @@ struct LineExtras {
     stored: Option<StoredPart>,
     /// Set on the plain pin that an export has made of a replaced one.
     replaced_by: Option<StoredCid>,
+    /// Set on the recursive pin that an export has made of a direct one with requests.
+    #[serde(default)]
+    was_direct: bool,
 }
 
 /// Whether a replaced claim of `existing` lasts at least as long as the saved one.
@@ -109,6 +112,8 @@ impl PendingLine {
 
 impl PinRestore {
     pub(super) fn read_line(&self, index: usize, text: &Bytes) -> Result<PendingLine> {
+        let LineExtras { stored, replaced_by, was_direct } = serde_json::from_slice(text).unwrap_or_default();
+        let text = &if was_direct && self.rules.requests { as_direct(text)? } else { text.clone() };
         // Only pinfold writes that field, so the line needs none of the slow conversions of other formats.
         let json = match serde_json::from_slice::<PinJson>(text) {
             Ok(json) if json.only_requested => json,
@@ -126,7 +131,6 @@ impl PinRestore {
         pinfold_peer::pins::check_expiry(&pin)?;
         let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
         let is_restored = existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))?;
-        let LineExtras { stored, replaced_by } = serde_json::from_slice(text).unwrap_or_default();
         // A plain pin would add nothing to the claim that it stands for, and open what was restricted since.
         let is_superseded = match existing.as_ref().filter(|_| !is_restored).zip(replaced_by) {
             Some((old, successor)) if still_waits(old, &pin, successor) => true,
@@ -166,6 +170,18 @@ impl PinRestore {
             bytes: stored.map_or(0, |part| part.bytes),
         })
     }
+}
+
+/// A line without the mode and the private mark that the export has given to a direct pin.
+fn as_direct(text: &Bytes) -> Result<Bytes> {
+    let mut line: Value = serde_json::from_slice(text).ok().filter(Value::is_object).ok_or_else(not_a_pin)?;
+    if let Some(Value::Object(metadata)) = line.get_mut("metadata") {
+        metadata.retain(|key, value| key != PUBLIC_KEY || value != "false");
+    }
+    if line["only_requested"] != true {
+        (line["mode"], line["max_depth"]) = ("direct".into(), 0.into());
+    }
+    Ok(line.to_string().into())
 }
 
 /// Removes public marks at any depth of the line.

@@ -38,7 +38,7 @@ impl FileService {
         self.check_list_options(&options)?;
         self.local.catch_up().await?;
         let service = self.clone();
-        let importer = Arc::new(Importer { files: self.view(by), options });
+        let importer = Arc::new(Importer { files: self.view(by), options, restore: None });
         let begin = Some((ResolvedBatches::new(lines, &importer.files, false), ImportSummary::default()));
         let planned = stream::try_unfold(begin, move |state| {
             let service = service.clone();

@@ -100,7 +100,7 @@ fn after(version: u16, steps: &str) -> World {
 }
 
 fn exported_mark(world: &World) -> Option<bool> {
-    crate::tree::direct_pins::for_export(&world.tree, record(world)).expect("readable").mark()
+    crate::tree::direct_pins::for_export(&world.tree, record(world)).expect("readable").0.mark()
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! The lines of an export whose pins only files had, and whose entries follow in another request. They get the claims of a
+//! restore instead of plain pins.
+
+use super::{allocated, ImportSummary, Importer, ReadyPin};
+use crate::Files;
+use pinfold_allocator::CandidateSet;
+use pinfold_base::input::pins::ListEntry;
+use pinfold_base::runtime::boxed;
+use pinfold_base::Result;
+use pinfold_state::tree::transfer::AWAITS_ENTRIES;
+use pinfold_state::tree::{RestoreClaim, RestoreId, RestoreLookup as _};
+use pinfold_state::Pin;
+
+impl Importer {
+    /// The restore that is to claim a line's pin.
+    pub(super) fn claimant(&self, entry: &ListEntry) -> Option<RestoreId> {
+        self.restore
+            .filter(|_| matches!(entry, ListEntry::Object { bytes, .. } if bytes.starts_with(AWAITS_ENTRIES)))
+    }
+
+    /// Checks and allocates the pin of such a line. `None` if it needs no claim. Blocks.
+    pub(super) fn claiming(
+        &self,
+        restore: RestoreId,
+        (line, mut pin): (u64, Pin),
+        candidates: &CandidateSet,
+    ) -> Result<Option<ReadyPin>> {
+        let (tree, existing) = (&self.files.tree, self.files.service.local.find(&pin.cid)?);
+        // A claim shows nothing, so any admin may continue it.
+        if !existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))? {
+            pin = self.check_rights(pin)?;
+        }
+        let claim =
+            RestoreClaim { restore, bytes: 0, was_public: pin.mark() == Some(true), needs_label: false };
+        match &existing {
+            Some(old) if tree.is_kept_without(&claim, &pin.cid, Some(old))? => return Ok(None),
+            Some(old) => pin.allocations.clone_from(&old.allocations),
+            None => {
+                let named = std::mem::take(&mut pin.allocations);
+                allocated(&mut pin, &named, &self.options, candidates)?;
+            }
+        }
+        if pin.is_everywhere() {
+            pin.allocations.clear();
+        }
+        Ok(Some(ReadyPin { line, pin, new: existing.is_none(), claim: Some(claim) }))
+    }
+}
+
+/// Commits the pins that have a claim, and takes them out of `ready`.
+#[boxed]
+pub(super) async fn commit_claims(
+    files: &Files,
+    ready: &mut Vec<ReadyPin>,
+    summary: &mut ImportSummary,
+) -> Result<()> {
+    let claimed = Vec::from_iter(ready.extract_if(.., |ready| ready.claim.is_some()));
+    let claims = claimed.iter().filter_map(|ready| Some((ready.pin.clone(), ready.claim?))).collect();
+    for (ready, refusal) in claimed.iter().zip(files.claim_restored(claims).await?) {
+        match refusal {
+            Some(error) => summary.refuse(ready.line, &error),
+            None if ready.new => summary.added += 1,
+            None => summary.unchanged += 1,
+        }
+    }
+    Ok(())
+}
