@@ -140,7 +140,12 @@ impl Rest {
             let saved = |record| Ok(SavedEntry { record, content: SavedContent::Absent, is_ancestor: false });
             Ok::<_, Error>(stream::iter(records_in(&object?)?).map(saved))
         });
-        let report = files.import(rules.into(), entries.try_flatten().boxed()).await?;
+        let import = rules.import;
+        let report = files.import(rules.into(), entries.try_flatten().boxed()).await;
+        if let Some(id) = import.filter(|_| report.is_err()) {
+            files.forget_empty_restore(id).await;
+        }
+        let report = report?;
         let failures = Vec::from_iter(
             report.changes.iter().filter(|change| change.kind == ChangeKind::Failed).take(MAX_FAILURES),
         );
@@ -165,8 +170,12 @@ pub(super) fn objects(body: Body) -> impl Stream<Item = Result<Bytes>> {
         }
         let mut objects = Vec::new();
         while let Some(entry) = list.next_entry() {
-            if let ListEntry::Object { bytes, .. } = entry {
-                objects.push(Ok(bytes));
+            match entry {
+                ListEntry::Object { bytes, .. } => objects.push(Ok(bytes)),
+                ListEntry::Bad { line, why, fatal: true } => objects.push(Err(Error::invalid(format!(
+                    "the list cannot be read from line {line} on ({why}): use another list"
+                )))),
+                _ => {}
             }
         }
         Ok::<_, Error>(stream::iter(objects))

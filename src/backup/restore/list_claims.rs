@@ -5,6 +5,7 @@ use super::hidden::SavedFiles;
 use super::start::begin;
 use crate::list::{fingerprint, key, read_line, ListedContent};
 use crate::records::records;
+use pinfold_base::error::Kind;
 use pinfold_client::failure::Outcome;
 use pinfold_client::{older_boards, Client};
 use pinfold_cluster::backup::RestoreStart;
@@ -28,8 +29,12 @@ impl ListClaims {
             return Ok(None);
         }
         let (mut files, mut needed, mut digest) = (SavedFiles::default(), HashSet::new(), 0);
-        // The board reports any damage when it reads the tree.
-        for located in records(list).map_while(Result::ok) {
+        for located in records(list) {
+            let located = match located {
+                // The board reports the damage.
+                Err(error) if error.kind() == Kind::Invalid => continue,
+                located => located?,
+            };
             files.add(&located);
             for pin in located.record.entry.pins().filter(|pin| needed.insert(key(pin))) {
                 digest = fingerprint((digest, pin));

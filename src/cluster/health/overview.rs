@@ -207,15 +207,9 @@ impl HealthService {
         );
         overview.attention.extend(leftovers.into_iter().map(undecided));
         overview.attention.extend(crate::mirrors::problems(&self.local)?);
-        overview.attention.extend(
-            self.local
-                .tree()
-                .restores()?
-                .into_iter()
-                .map(|(_, restore)| restore)
-                .filter(|restore| restore.pins > 0 || self.local.tree().hides_restored() != Ok(false))
-                .map(unfinished),
-        );
+        overview
+            .attention
+            .extend(self.local.tree().restores()?.into_iter().map(|(_, restore)| unfinished(restore)));
         for (peer, its, others) in wrong_clocks {
             let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };
             let what = format!(

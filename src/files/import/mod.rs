@@ -241,7 +241,7 @@ impl TreeMerge {
         self.files_read += u64::from(!saved.record.entry.is_folder());
         let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
         if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
-            self.queue.failed_pins.extend(saved.record.entry.keeper.map(|pin| pin.0));
+            self.queue.failed_pins.extend(saved.record.entry.pins());
             let name = saved.record.entry.name;
             self.queue.hides_names = self.reader.is_some();
             self.queue.fail(name, &Error::not_found("its folder is not in the backup"));
@@ -320,7 +320,7 @@ impl TreeMerge {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
             _ => joined(&parent.path, &entry.name),
         };
-        let (is_folder, name, pin) = (entry.is_folder(), entry.name.clone(), entry.keeper.map(|pin| pin.0));
+        let (is_folder, name, pins) = (entry.is_folder(), entry.name.clone(), Vec::from_iter(entry.pins()));
         let mut level = FolderLevel {
             saved_id: entry.id,
             path,
@@ -329,7 +329,7 @@ impl TreeMerge {
             is_hidden,
             has_expired: parent.has_expired,
             place: MergeTarget::Skipped,
-            files_end: if saved.is_ancestor || pin.is_none() {
+            files_end: if saved.is_ancestor || entry.keeper.is_none() {
                 0
             } else {
                 files_read.saturating_add(entry.files())
@@ -337,12 +337,12 @@ impl TreeMerge {
             deferred: Vec::new(),
         };
         if matches!(parent.place, MergeTarget::Skipped) {
-            self.queue.failed_pins.extend(pin.filter(|_| !level.has_expired));
+            self.queue.failed_pins.extend(pins.into_iter().filter(|_| !level.has_expired));
         } else {
             match Box::pin(self.place(saved, &mut level, may_defer)).await {
                 Err(error) if error.kind().is_deterministic() => {
                     self.queue.fail(level.path.clone(), &error);
-                    self.queue.failed_pins.extend(pin);
+                    self.queue.failed_pins.extend(pins);
                     self.note_gap(&name).await?;
                 }
                 placed => placed?,
@@ -529,7 +529,7 @@ impl TreeMerge {
         if is_public {
             ops.extend(self.files.tree.noting_shared(entry.cid().as_ref().map(mark_id))?);
         }
-        self.queue.place((to, name), entry.keeper, ops, change).await?;
+        self.queue.place((to, name), entry, ops, change).await?;
         rebuilds |= self.level().is_removed;
         Ok(Destination {
             id: entry.id,
@@ -578,7 +578,7 @@ impl TreeMerge {
             ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
             self.files.end_marks(&node).await?;
         }
-        self.queue.place((to, name), saved.record.entry.keeper, ops, change).await?;
+        self.queue.place((to, name), &saved.record.entry, ops, change).await?;
         if node.is_folder() {
             self.queue.flush().await?;
         }
@@ -693,7 +693,7 @@ impl TreeMerge {
         let mut is_unfinished = false;
         if let Some(id) = self.rules.import {
             if is_whole {
-                self.files.release_claims(id, true, &self.queue.failed_pins, &mut drop).await?;
+                self.files.end_import(id, &self.queue.failed_pins).await?;
             } else {
                 self.files.forget_empty_restore(id).await;
             }

@@ -6,7 +6,7 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_state::tree::{EntryId, Lookup as _, Op, OpBatch, StoredCid};
+use pinfold_state::tree::{Entry, EntryId, Lookup as _, Op, OpBatch};
 use std::collections::{HashMap, HashSet};
 
 /// Most changes that are listed, in a full report and in a brief one; more are counted.
@@ -16,7 +16,7 @@ const MAX_LISTED_BRIEFLY: usize = 500;
 struct PlacedEntry {
     /// Its folder and the key of its name, if that folder's CID lists it.
     listed_as: Option<(EntryId, Vec<u8>)>,
-    pin: Option<StoredCid>,
+    pins: Vec<Cid>,
 }
 
 pub(super) struct CommitQueue {
@@ -61,12 +61,12 @@ impl CommitQueue {
     pub(super) async fn place(
         &mut self,
         (to, name): (&Destination, Name),
-        pin: Option<StoredCid>,
+        entry: &Entry,
         ops: Vec<Op>,
         change: MergeChange,
     ) -> Result<()> {
         let listed_as = to.has_saved_cid.then(|| (to.id, name.key.clone()));
-        self.placed.insert(self.items.len(), PlacedEntry { listed_as, pin });
+        self.placed.insert(self.items.len(), PlacedEntry { listed_as, pins: entry.pins().collect() });
         self.names.insert((to.id, name.key));
         self.push(ops, Some(change)).await
     }
@@ -128,7 +128,7 @@ impl CommitQueue {
         };
         let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
         let refused = placed.iter().filter(|(index, _)| refusals[**index].is_some());
-        self.failed_pins.extend(refused.filter_map(|(_, entry)| entry.pin.map(|pin| pin.0)));
+        self.failed_pins.extend(refused.flat_map(|(_, entry)| &entry.pins));
         for (change, refusal) in changes.into_iter().zip(refusals) {
             match (change, refusal) {
                 (Some(change), None) => self.record(change),

@@ -15,7 +15,7 @@ use pinfold_state::tree::{
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 /// How long an abandoned restore keeps its claims.
@@ -82,9 +82,17 @@ impl Files {
         Files { has_only_list: true, ..self }.restoring(Some(id))
     }
 
+    /// The view for the claims of that import. They show nothing, so it does not matter which restore hides their content.
+    pub(crate) fn for_import_claims(&self) -> Files {
+        Files { is_restoring: true, ..self.clone() }
+    }
+
     /// Ends a restore if it has no claim. It expires otherwise, so a failure is only logged.
     #[boxed]
-    pub(crate) async fn forget_empty_restore(&self, id: RestoreId) {
+    pub async fn forget_empty_restore(&self, id: RestoreId) {
+        if self.principal.check_admin("end a restore").is_err() {
+            return;
+        }
         if let Err(error) = self.commit(vec![Op::Restore(RestoreStep::End(id))]).await {
             log::debug!(target: "cluster", "a failed import stays listed as unfinished: {error}");
         }
@@ -127,6 +135,13 @@ impl Files {
     #[boxed]
     pub async fn claim_restored(&self, pins: Vec<(Pin, RestoreClaim)>) -> Result<Vec<Option<Error>>> {
         self.principal.check_admin("restore")?;
+        // A restore without content has nothing else to continue once its last claim has passed to this one.
+        let mut superseded = BTreeSet::new();
+        for (pin, claim) in &pins {
+            let known = self.tree.restore_claim(&pin.cid)?;
+            superseded
+                .extend(known.filter(|known| known.is_contentless_beside(claim)).map(|known| known.restore));
+        }
         let (mut pins, mut refusals) = (pins.into_iter().peekable(), Vec::new());
         while pins.peek().is_some() {
             let (mut batch, mut sizes) = (OpBatch::default(), Vec::new());
@@ -136,6 +151,7 @@ impl Files {
             }
             refusals.extend(self.commit_each(batch.take(), sizes).await?);
         }
+        self.commit(superseded.into_iter().map(|id| Op::Restore(RestoreStep::End(id))).collect()).await?;
         Ok(refusals)
     }
 
@@ -150,9 +166,23 @@ impl Files {
         self.release_claims(id, is_complete, &HashSet::new(), freed).await
     }
 
-    /// The same, but the restore goes on if it has a claim on one of the `spared` pins.
+    /// Ends the import `id`, unless some pins are `awaited` by entries that have not come back.
     #[boxed]
-    pub(super) async fn release_claims(
+    pub(super) async fn end_import(&self, id: RestoreId, awaited: &HashSet<Cid>) -> Result<()> {
+        let (claim, mut unclaimed) = (RestoreClaim::without_content(id), Vec::new());
+        // The entries that keep such a pin can go at any time.
+        for cid in awaited {
+            if self.tree.restore_claim(cid)?.is_none() && self.tree.needs(cid)? {
+                unclaimed.extend(self.service.local.find_plain(cid)?.map(|pin| (pin, claim)));
+            }
+        }
+        self.claim_restored(unclaimed).await?.into_iter().flatten().next().map_or(Ok(()), Err)?;
+        self.release_claims(id, true, awaited, &mut drop).await
+    }
+
+    /// The restore goes on if it has a claim on one of the `spared` pins.
+    #[boxed]
+    async fn release_claims(
         &self,
         id: RestoreId,
         is_complete: bool,

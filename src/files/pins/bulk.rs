@@ -43,7 +43,7 @@ use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::transfer::interim_time;
-use pinfold_state::tree::{Lookup as _, RestoreClaim, RestoreId};
+use pinfold_state::tree::{Lookup as _, RestoreClaim, RestoreId, RestoreLookup as _};
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -426,7 +426,14 @@ impl FileService {
             let existing = match earlier {
                 Some(earlier) => Some(earlier),
                 // A read error is not this line's fault, so it ends the import.
-                None => self.local.find_plain(&pin.cid)?,
+                None => match self.local.find_plain(&pin.cid)? {
+                    // Its claim can end before any entry has come.
+                    Some(old) if is_for_files && files.tree.is_only_restored(&old)? => {
+                        pin.allocations = old.allocations;
+                        None
+                    }
+                    found => found,
+                },
             };
             let cid = pin.cid;
             let new = existing.is_none();

@@ -44,7 +44,9 @@ impl TreeLoader {
         } else {
             return Ok(None);
         };
-        self.batch.push([vec![first], record.terms(&self.tree)?, record.handovers(&self.tree)?].concat());
+        self.batch.push(
+            [vec![first], record.terms(&self.tree)?, record.handovers_of_saved_pins(&self.tree)?].concat(),
+        );
         self.moves.extend((!record.moves.is_empty()).then_some((id, record.moves)));
         if !self.batch.is_full() {
             return Ok(None);

@@ -57,6 +57,17 @@ pub struct RestoreClaim {
     pub needs_label: bool,
 }
 
+impl RestoreClaim {
+    pub fn without_content(restore: RestoreId) -> RestoreClaim {
+        RestoreClaim { restore, bytes: 0, was_public: false, needs_label: false }
+    }
+
+    /// Whether another restore than that of `wanted` has taken it, and has brought no content.
+    pub fn is_contentless_beside(&self, wanted: &RestoreClaim) -> bool {
+        self.restore != wanted.restore && self.bytes == 0
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnfinishedRestore {
     /// When it was last at work, in nanoseconds since 1970.

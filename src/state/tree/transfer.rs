@@ -134,15 +134,31 @@ impl EntryRecord {
         Ok(self.plain_pins(tree)?.iter().any(is_interim) && !tree.needs(cid)?)
     }
 
-    /// The operations that hand over to this entry the plain pins that the import created only for it.
+    /// The operations that hand over to this entry the plain pins that an import created only for it.
     pub fn handovers(&self, tree: &Tree) -> Result<Vec<Op>> {
+        self.handovers_where(tree, |pin, saved_time| match saved_time {
+            Some(_) => Ok(is_interim(pin, saved_time)),
+            // The pins of a list before 0.12 cannot be told from a user's. Whatever takes a claim makes no plain pin.
+            None => Ok(tree.restore_claim(&pin.cid)?.is_none()),
+        })
+    }
+
+    /// The same for `state import`, which stores the list's pins as they are.
+    pub(super) fn handovers_of_saved_pins(&self, tree: &Tree) -> Result<Vec<Op>> {
+        self.handovers_where(tree, |pin, saved_time| {
+            Ok(saved_time.is_none_or(|then| then == pin.timestamp.secs))
+        })
+    }
+
+    fn handovers_where(
+        &self,
+        tree: &Tree,
+        is_imported: impl Fn(&Pin, Option<i64>) -> Result<bool>,
+    ) -> Result<Vec<Op>> {
         let mut ops = Vec::new();
         for (pin, saved_time) in self.plain_pins(tree)? {
-            // The pins of a list before 0.12 cannot be told from a user's. Whatever takes a claim makes no plain pin.
-            let is_imported = is_interim(&pin, saved_time)
-                || saved_time.is_none() && tree.restore_claim(&pin.cid)?.is_none();
             // The import creates no plain pin for a CID that already has entries.
-            if is_imported && !tree.needs(&pin.cid)? {
+            if is_imported(&pin, saved_time)? && !tree.needs(&pin.cid)? {
                 ops.push(Op::TakeOver(StoredCid(pin.cid), 0));
             }
         }
@@ -150,7 +166,7 @@ impl EntryRecord {
     }
 }
 
-/// The time of a plain pin that an import makes of a pin that only files had. A user's pin can have the saved time itself.
+/// The time of a plain pin that an import makes of a pin that only files or requests had. A user's pin can have the saved time itself.
 pub fn interim_time(saved: i64) -> Timestamp {
     Timestamp::from_secs(saved.max(2) - 1)
 }
@@ -378,8 +394,10 @@ impl Tree {
             let only_linked = has_links
                 && !pin.has_open_claim()
                 && !linked.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
-            let mut line =
-                json::to_vec(&ExportedPin { only_linked, was_direct: *was_direct, ..exported(pin) })?;
+            let exported = exported(pin);
+            // The line lacks replaced requests.
+            let was_direct = *was_direct && !exported.pin.requests.is_empty();
+            let mut line = json::to_vec(&ExportedPin { only_linked, was_direct, ..exported })?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
                 let (start, mut gap) = (line.len(), FIELD);

@@ -237,6 +237,32 @@ fn a_direct_pin_that_is_restored_with_its_request_shares_the_rest_until_that_end
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn a_direct_pin_is_restored_whole_if_its_request_was_replaced_or_made_again() {
+    let (cluster, _) = public_board("--all");
+    let board = &cluster.peers[0];
+    for place in ["replaced", "again"] {
+        let folder = pin_root(&cluster, place, &[]);
+        let (backup, id) = (cluster.local(&format!("{place}-backup"), &[]), request(board, &folder.root));
+        if place == "replaced" {
+            let successor = serde_json::json!({ "cid": cid_of(1) }).to_string();
+            let answer =
+                send(board.pinning(), "POST", &format!("/pins/{id}"), &[], Some(successor.as_bytes()));
+            assert_eq!(answer.unwrap().status, 202);
+        }
+        board.does(&["backup", "--content", &backup]);
+        let target = Cluster::of(1);
+        let other = &target.peers[0];
+        let again = (place == "again").then(|| request(other, &folder.root));
+        other.does(&["restore", &backup]);
+        again.inspect(|id| end_request(other, id));
+        other.runs("ipfs gc");
+        assert_eq!(other.does(&["cat", &folder.file]), format!("{place} 0"));
+        assert_eq!(mark(other, &folder.root), "false", "{place}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_mark_of_a_replaced_direct_pin_covers_one_block() {
     let (cluster, stranger) = public_board("--marked");
     let board = &cluster.peers[0];
@@ -270,4 +296,22 @@ fn a_public_direct_pin_does_not_publish_what_the_cluster_keeps_already() {
     board.refuses(&["pin", "add", "--mode=direct", "--public", &folder.root], "already pinned");
     add(board, &folder, &[]);
     board.refuses(&["pin", "add", "--mode=direct", "--public", &folder.root], "already pinned");
+}
+
+#[test]
+fn a_repeated_restore_ends_the_plain_pin_that_stood_for_a_request() {
+    let clusters = [(); 3].map(|()| Cluster::of(1));
+    let [board, whole, stopped] = clusters.each_ref().map(|cluster| &cluster.peers[0]);
+    let (cid, backup) =
+        (board.add_bytes("file", "requested", &["--no-pin"]), clusters[0].local("backup", &[]));
+    let id = request(board, &cid);
+    board.does(&["backup", "--content", &backup]);
+    whole.does(&["restore", &backup]);
+    // A restore that stops before the request leaves a plain pin with this time.
+    let time = &whole.json("GET", &format!("/allocations/{cid}"))["timestamp"];
+    let pin = serde_json::json!({ "cid": cid, "timestamp": time }).to_string();
+    assert!(stopped.fed(&["pin", "import", "-"], pin.as_bytes()).status.success());
+    stopped.does(&["restore", &backup]);
+    end_request(stopped, &id);
+    assert!(stopped.pinned_cids().is_empty());
 }

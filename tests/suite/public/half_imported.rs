@@ -8,6 +8,7 @@ use crate::support::clock::Clock;
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
+use crate::support::logins::{Login, PASSWORD};
 use serde_json::{json, Value};
 
 struct Listed {
@@ -61,6 +62,10 @@ fn stop_import_after(board: &Peer, (import, list): (Import, &str), path: &str) {
     for commits in (1..).take_while(is_missing) {
         assert!(!board.stopping_after(commits, || import(board, list)), "no stop after {path}");
     }
+}
+
+fn overview(board: &Peer) -> String {
+    String::from_utf8_lossy(&board.ctl(&["overview"]).stdout).into_owned()
 }
 
 fn assert_is_finished(board: &Peer) {
@@ -319,24 +324,94 @@ fn an_import_takes_over_the_pins_of_a_list_from_standard_input() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_pin_stays_if_the_list_lacks_its_entry_or_that_is_refused() {
-    let cluster = Cluster::of(1);
+    for (before, meanwhile) in
+        [("", ""), ("", "restore LIST"), ("cp docs/large copy", "rm copy; removed --empty")]
+    {
+        let cluster = Cluster::of(1);
+        let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+        board.runs("mkdir docs");
+        let [fitting, large, unlisted] = [("docs/a", "one"), ("docs/large", "a longer text"), ("z", "three")]
+            .map(|(path, text)| board.put(path, text));
+        assert_eq!(Login::default().ask(board, "PUT /previews/docs/large", "GIF89a").0, 204);
+        board.runs(&format!(
+            "backup {backup}; {before}; rm docs/a docs/large z; removed --empty; quota docs 10B"
+        ));
+        becomes(false, || is_pinned(board, &unlisted));
+        let whole = format!("{backup}/pinset-000001.ndjson");
+        let list = without_last_file(&whole);
+        board.refuses(&["pin", "import", &list], "kept for a week");
+        assert!(overview(board).contains("an unfinished restore keeps 2 pins"), "{before}");
+        assert!([&fitting, &unlisted].iter().all(|cid| board.pinned_cids().contains(*cid)));
+        assert_eq!(board.pinned_cids().contains(&large), !before.is_empty());
+        match meanwhile.strip_suffix("LIST") {
+            Some(_) => board.refuses(&["restore", &whole], "docs/large"),
+            None => board.runs(meanwhile),
+        }
+        board.runs(&format!("ipfs gc; quota docs 1MB; pin import {list}"));
+        assert_eq!(board.read("docs/large"), "a longer text", "{meanwhile}");
+        assert_eq!(
+            board.request("GET", "/files/docs/large?format=preview").unwrap(),
+            (200, "GIF89a".into()),
+            "{meanwhile}"
+        );
+        assert_is_finished(board);
+        assert!(is_pinned(board, &unlisted));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_run_that_takes_all_claims_of_a_stopped_import_ends_it() {
+    for next in ["pin import BACKUP/pinset-000002.ndjson", "restore BACKUP"] {
+        let mut cluster = Cluster::of(1);
+        cluster.peers[0].split_batches();
+        let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+        board.runs(&format!("add -r {}; backup {backup}", cluster.local("trip", &FILES)));
+        board.put("later", "five");
+        board.runs(&format!("backup --content {backup}; rm trip later; removed --empty"));
+        becomes(true, || board.pinned_cids().is_empty());
+        stop_import_after(board, (with_claims, &format!("{backup}/pinset-000001.ndjson")), "trip/in");
+        board.runs(&next.replace("BACKUP", &backup));
+        assert_is_finished(board);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_list_from_standard_input_outlasts_a_stopped_import() {
+    let Listed { cluster, list, folder, .. } = listed("");
+    let board = &cluster.peers[0];
+    for commits in (1..).take_while(|_| !overview(board).contains("keeps 1 pin")) {
+        assert!(!board.stopping_after(commits, || with_claims(board, &list)));
+    }
+    assert!(board.fed(&["pin", "import", "-"], &std::fs::read(&list).unwrap()).status.success());
+    board.runs("restore --discard");
+    assert!(board.pinned_cids().contains(&folder));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_admin_on_the_network_imports_private_files_beside_another_restore() {
+    let cluster = home(&json!({}));
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
-    board.runs("mkdir docs");
-    let [fitting, large, unlisted] = [("docs/a", "one"), ("docs/large", "a longer text"), ("z", "three")]
-        .map(|(path, text)| board.put(path, text));
-    board.runs(&format!("backup {backup}; rm docs/a docs/large z; removed --empty; quota docs 5B"));
-    becomes(true, || board.pinned_cids().is_empty());
-    let list = without_last_file(&format!("{backup}/pinset-000001.ndjson"));
-    board.refuses(&["pin", "import", &list], "kept for a week");
-    assert!(board.does(&["--enc", "json", "overview"]).contains("an unfinished restore keeps 1 pin"));
-    assert_eq!(
-        [&fitting, &large, &unlisted].map(|cid| board.pinned_cids().contains(cid)),
-        [true, false, true]
-    );
-    board.runs(&format!("ipfs gc; quota docs 1MB; pin import {list}"));
-    assert_eq!(board.read("docs/large"), "a longer text");
-    assert_is_finished(board);
-    assert!(is_pinned(board, &unlisted));
+    board.add_user("ann", &[]);
+    board.put("ann/diary", "private");
+    board.runs(&format!("backup {backup}; rm ann/diary; removed --empty"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    let target = home(&json!({}));
+    let other = &target.peers[0];
+    other.add_user("ann", &[]);
+    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
+    let import = || other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+    assert_eq!(send(other.rest(), "POST", "/restore/begin?restore=7", &[], Some(b"{}")).unwrap().status, 200);
+    assert!(overview(other).contains("an unfinished restore"));
+    let imported = import();
+    assert!(imported.status.success(), "{imported:?}");
+    other.runs("restore --discard");
+    // Only a board may import beside other users' private folders.
+    other.add_user("bea", &[]);
+    assert!(!import().status.success());
+    assert_is_finished(other);
 }
 
 #[test]
@@ -364,8 +439,11 @@ fn an_import_brings_back_the_marks_of_files() {
     let (source, target) = (Cluster::of(1), Cluster::of(1));
     let (board, backup) = (&source.peers[0], source.local("backup", &[]));
     let cids = ["shared", "withheld", "plain"].map(|name| board.put(name, name));
-    board.runs(&format!("public {}; private withheld; backup {backup}", cids[0]));
-    target.peers[0].does(&["pin", "import", &format!("{backup}/pinset-000001.ndjson")]);
+    board.runs(&format!("public {}; private withheld", cids[0]));
+    let own = board.put("own", "pinned by a user");
+    board.runs(&format!("public {own}; backup {backup}"));
+    target.peers[0].runs(&format!("pin add --no-status {own}; pin import {backup}/pinset-000001.ndjson"));
+    assert!(mark(&target.peers[0], &own).is_null());
     assert_eq!(cids.map(|cid| mark(&target.peers[0], &cid)), [json!("true"), json!("false"), Value::Null]);
 }
 
@@ -408,4 +486,18 @@ fn an_ordinary_folder_may_have_lost_a_file_while_the_list_was_written() {
     board.put("docs/z", "moved away");
     board.does(&["backup", &backup]);
     board.does(&["pin", "import", &without_last_file(&format!("{backup}/pinset-000001.ndjson"))]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_files_after_a_damaged_line_stay_private() {
+    let Listed { cluster, list, last_file, .. } =
+        listed_between("mv trip ann", "rm ann/trip; removed --empty");
+    let (board, damaged) = (&cluster.peers[0], list.replace("pinset-000001", "damaged"));
+    let first = json!({ "cid": "bafkqaaa", "name": "", "tree": [{ "folder": "none" }] });
+    std::fs::write(&damaged, format!("{first}\n{}", std::fs::read_to_string(&list).unwrap())).unwrap();
+    board.refuses(&["pin", "import", &damaged], "use another list");
+    board.runs("public --all");
+    catch_up(board, "later");
+    assert_eq!(status(board, &last_file), 404);
 }

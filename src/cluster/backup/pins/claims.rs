@@ -41,9 +41,9 @@ impl PinRestore {
                 was_public: line.is_public && line.may_mark,
             };
             let known = tree.restore_claim(&line.pin.cid)?;
-            // A claim without content has no size to compare, and may be all that keeps the other files.
-            let is_spared = self.rules.is_selective
-                && known.is_some_and(|known| known.restore != restore && known.bytes == 0);
+            // Such a claim may be all that keeps content which this run cannot bring back, and would release.
+            let is_spared = (self.rules.is_selective || !line.has_content)
+                && known.is_some_and(|known| known.is_contentless_beside(&claim));
             if is_spared || tree.is_kept_without(&claim, &line.pin.cid, existing)? {
                 self.report.unchanged += 1;
                 accepted.push(line);

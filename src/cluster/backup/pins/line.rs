@@ -9,6 +9,7 @@ use pinfold_base::input::pins::ListEntry;
 use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::parts::PART_OF_KEY;
+use pinfold_state::tree::transfer::interim_time;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
 use pinfold_state::{transfer, Pin, PinMode};
 use serde::Deserialize;
@@ -23,6 +24,8 @@ pub(super) struct PendingLine {
     /// The cluster's existing pin for this CID.
     pub existing: Option<Pin>,
     pub has_content: bool,
+    /// The time of the plain pin that keeps the content until the line's requests are back, if only they have kept it.
+    interim_time: Option<Timestamp>,
     /// Whether the existing pin is provisional, or only a restore's.
     pub is_interim: bool,
     /// Whether only files kept it in the backup.
@@ -97,6 +100,9 @@ impl PendingLine {
         if let Some(Value::Object(metadata)) = json.get_mut("metadata") {
             metadata.remove(PART_OF_KEY);
         }
+        if let Some(time) = self.interim_time {
+            json["timestamp"] = serde_json::json!(time);
+        }
         if !self.may_mark {
             remove_public_marks(&mut json);
         }
@@ -111,9 +117,29 @@ impl PendingLine {
 }
 
 impl PinRestore {
+    /// A line without the mode and the private mark that the export has given to a direct pin. It keeps both if other
+    /// claims have made the record recursive here, since no request could deepen that.
+    fn as_direct(&self, text: &Bytes) -> Result<Bytes> {
+        let json: PinJson = serde_json::from_slice(text).map_err(|_| not_a_pin())?;
+        let existing = self.service.local.find(&Pin::from_json(&json)?.cid)?;
+        if !json.only_requested
+            && (json.requests.is_empty() || existing.is_some_and(|old| old.only_requested))
+        {
+            return Ok(text.clone());
+        }
+        let mut line: Value = serde_json::from_slice(text).map_err(|_| not_a_pin())?;
+        if let Some(Value::Object(metadata)) = line.get_mut("metadata") {
+            metadata.retain(|key, value| key != PUBLIC_KEY || value != "false");
+        }
+        if let Some(fields) = line.as_object_mut().filter(|_| !json.only_requested) {
+            fields.extend([("mode".to_owned(), "direct".into()), ("max_depth".to_owned(), 0.into())]);
+        }
+        Ok(line.to_string().into())
+    }
+
     pub(super) fn read_line(&self, index: usize, text: &Bytes) -> Result<PendingLine> {
         let LineExtras { stored, replaced_by, was_direct } = serde_json::from_slice(text).unwrap_or_default();
-        let text = &if was_direct && self.rules.requests { as_direct(text)? } else { text.clone() };
+        let text = &if was_direct && self.rules.requests { self.as_direct(text)? } else { text.clone() };
         // Only pinfold writes that field, so the line needs none of the slow conversions of other formats.
         let json = match serde_json::from_slice::<PinJson>(text) {
             Ok(json) if json.only_requested => json,
@@ -152,8 +178,13 @@ impl PinRestore {
         if !(is_restored && self.rules.restore.is_some() && (is_for_files || self.rules.provisional)) {
             self.files.check_cid(&pin.cid)?;
         }
-        let is_interim =
-            is_restored || existing.as_ref().is_some_and(|old| old.metadata.contains_key(PROVISIONAL_KEY));
+        let awaits_requests = json.only_requested && self.rules.requests && !pin.requests.is_empty();
+        let interim_time = awaits_requests.then(|| interim_time(pin.timestamp.secs));
+        let is_temporary = |old: &Pin| {
+            old.metadata.contains_key(PROVISIONAL_KEY)
+                || !old.only_requested && Some(old.timestamp) == interim_time
+        };
+        let is_interim = is_restored || existing.as_ref().is_some_and(is_temporary);
         Ok(PendingLine {
             index,
             text: Bytes::copy_from_slice(text),
@@ -161,6 +192,7 @@ impl PinRestore {
             is_public,
             existing,
             has_content: false,
+            interim_time,
             is_interim,
             is_for_files,
             may_mark,
@@ -170,18 +202,6 @@ impl PinRestore {
             bytes: stored.map_or(0, |part| part.bytes),
         })
     }
-}
-
-/// A line without the mode and the private mark that the export has given to a direct pin.
-fn as_direct(text: &Bytes) -> Result<Bytes> {
-    let mut line: Value = serde_json::from_slice(text).ok().filter(Value::is_object).ok_or_else(not_a_pin)?;
-    if let Some(Value::Object(metadata)) = line.get_mut("metadata") {
-        metadata.retain(|key, value| key != PUBLIC_KEY || value != "false");
-    }
-    if line["only_requested"] != true {
-        (line["mode"], line["max_depth"]) = ("direct".into(), 0.into());
-    }
-    Ok(line.to_string().into())
 }
 
 /// Removes public marks at any depth of the line.

@@ -14,8 +14,9 @@ use pinfold_state::Pin;
 impl Importer {
     /// The restore that is to claim a line's pin.
     pub(super) fn claimant(&self, entry: &ListEntry) -> Option<RestoreId> {
-        self.restore
-            .filter(|_| matches!(entry, ListEntry::Object { bytes, .. } if bytes.starts_with(AWAITS_ENTRIES)))
+        let is_awaited =
+            matches!(entry, ListEntry::Object { bytes, .. } if bytes.starts_with(AWAITS_ENTRIES));
+        self.restore.filter(|_| is_awaited && !self.options.is_from_service)
     }
 
     /// Checks and allocates the pin of such a line. `None` if it needs no claim. Blocks.
@@ -28,10 +29,11 @@ impl Importer {
         let (tree, existing) = (&self.files.tree, self.files.service.local.find(&pin.cid)?);
         // A claim shows nothing, so any admin may continue it.
         if !existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))? {
-            pin = self.check_rights(pin)?;
+            self.files.for_import_claims().check_claim(&pin.cid, pin.mark())?;
         }
-        let claim =
-            RestoreClaim { restore, bytes: 0, was_public: pin.mark() == Some(true), needs_label: false };
+        // The mark would go to a user's pin or request.
+        let was_public = pin.mark() == Some(true) && existing.as_ref().is_none_or(Pin::is_only_filed);
+        let claim = RestoreClaim { was_public, ..RestoreClaim::without_content(restore) };
         match &existing {
             Some(old) if tree.is_kept_without(&claim, &pin.cid, Some(old))? => return Ok(None),
             Some(old) => pin.allocations.clone_from(&old.allocations),

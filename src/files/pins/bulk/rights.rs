@@ -49,9 +49,11 @@ impl Importer {
                 ready.pin.mode == PinMode::Recursive
                     && !(author.hides_unpublished && ready.pin.mark() == Some(false))
             })
-            .map(|ready| (ready.line, ready.pin.cid)),
+            .map(|ready| (ready.line, ready.pin.cid, ready.claim.is_some())),
         );
-        for (line, root) in roots {
+        let claimant = self.files.for_import_claims();
+        for (line, root, is_claimed) in roots {
+            let author = if is_claimed { &claimant } else { &author };
             let Err(error) = author.check_linked(root, false).await else { continue };
             checked.summary.refuse(line, &error);
             checked.ready.retain(|ready| ready.line != line);

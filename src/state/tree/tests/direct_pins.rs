@@ -178,7 +178,10 @@ fn a_request_shares_the_rest_of_a_direct_pin_only_while_it_lasts() {
         let world = after(version::REQUESTED_DEPTH, steps);
         let withholds = depends_on_files(&world.tree, &root()).expect("readable");
         assert_eq!((record(&world).mark(), withholds), (mark, is_withheld), "{steps}");
-        assert_eq!(exported_mark(&world), mark.or(is_withheld.then_some(false)), "{steps}");
+        let (exported, was_direct) =
+            crate::tree::direct_pins::for_export(&world.tree, record(&world)).unwrap();
+        assert_eq!(exported.mark(), mark.or(is_deepened(&world).then_some(false)), "{steps}");
+        assert_eq!(was_direct, is_deepened(&world) && !is_withheld, "{steps}");
     }
     let world = after(version::UNFINISHED_FOLDERS, "request, end");
     assert_eq!((record(&world).mark(), is_deepened(&world)), (Some(true), false));
