@@ -184,6 +184,7 @@ mod public {
     mod gateway;
     mod half_imported;
     mod half_restored;
+    mod import_claims;
     mod internet;
     mod moving_in;
     mod names;

@@ -21,6 +21,7 @@ use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{ListEntry, PinListReader};
+use pinfold_state::tree::RestoreId;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
@@ -46,7 +47,21 @@ pub(super) enum ListMode {
 
 impl Rest {
     pub(super) async fn pin_list(&self, call: RestCall, mode: ListMode) -> Result<Response> {
-        let restore = restore_id(&call)?;
+        let Some(id) = restore_id(&call)? else { return self.take_list(call, mode, None).await };
+        let files = self.cluster.files().view(call.principal.clone());
+        let answer = Box::pin(self.take_list(call, mode, Some(id))).await;
+        if answer.is_err() {
+            files.forget_empty_restore(id).await;
+        }
+        answer
+    }
+
+    async fn take_list(
+        &self,
+        call: RestCall,
+        mode: ListMode,
+        restore: Option<RestoreId>,
+    ) -> Result<Response> {
         let mut options = call.query.pin_options()?;
         options.spares_entries = mode == ListMode::PlainPins;
         options.is_from_service = call.query.flag("from-service", false)?;

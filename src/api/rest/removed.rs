@@ -134,11 +134,19 @@ impl Rest {
         let rules = TreeRules {
             unmark: switch(&call, "unmark")?,
             import: restore_id(&call)?,
+            publishes: switch(&call, "public")?,
             ..TreeRules::default()
         };
-        let entries = objects(call.body).map(|object| {
+        let entries = list_entries(call.body).map(|entry| {
             let saved = |record| Ok(SavedEntry { record, content: SavedContent::Absent, is_ancestor: false });
-            Ok::<_, Error>(stream::iter(records_in(&object?)?).map(saved))
+            let records = match entry? {
+                ListEntry::Object { bytes, .. } => records_in(&bytes)?,
+                ListEntry::Bad { line, .. } => {
+                    return Err(Error::corrupt(format!("line {line} is damaged: use another list")))
+                }
+                _ => Vec::new(),
+            };
+            Ok(stream::iter(records).map(saved))
         });
         let import = rules.import;
         let report = files.import(rules.into(), entries.try_flatten().boxed()).await;
@@ -161,24 +169,26 @@ impl Rest {
 
 /// The JSON objects of a list of pins.
 pub(super) fn objects(body: Body) -> impl Stream<Item = Result<Bytes>> {
+    list_entries(body).try_filter_map(|entry| {
+        std::future::ready(Ok(if let ListEntry::Object { bytes, .. } = entry { Some(bytes) } else { None }))
+    })
+}
+
+fn list_entries(body: Body) -> impl Stream<Item = Result<ListEntry>> {
     let mut list = PinListReader::default();
     let pieces = body.map_ok(Some).chain(stream::iter([Ok(None)]));
-    let objects = pieces.map(move |piece| {
+    let entries = pieces.map(move |piece| {
         match piece? {
             Some(piece) => list.push(piece)?,
             None => list.end()?,
         }
-        let mut objects = Vec::new();
-        while let Some(entry) = list.next_entry() {
-            match entry {
-                ListEntry::Object { bytes, .. } => objects.push(Ok(bytes)),
-                ListEntry::Bad { line, why, fatal: true } => objects.push(Err(Error::invalid(format!(
-                    "the list cannot be read from line {line} on ({why}): use another list"
-                )))),
-                _ => {}
-            }
-        }
-        Ok::<_, Error>(stream::iter(objects))
+        let entries = std::iter::from_fn(|| list.next_entry()).map(|entry| match entry {
+            ListEntry::Bad { line, why, fatal: true } => Err(Error::invalid(format!(
+                "the list cannot be read from line {line} on ({why}): use another list"
+            ))),
+            entry => Ok(entry),
+        });
+        Ok::<_, Error>(stream::iter(Vec::from_iter(entries)))
     });
-    objects.try_flatten()
+    entries.try_flatten()
 }

@@ -161,7 +161,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.forget_removed(&call).await;
         POST "/rewind/../" Member Pinfold Holders "Takes a folder back to the time `to`, and lists what it had to skip; `dry-run=true` only lists the steps.",
             |api, call| api.rewind(&call).await;
-        POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist; `unmark=true` drops their public marks; `convert=true` makes files of the named pins in a list without a tree, or with `versions=true` of those that have older versions. Answers with the numbers `restored`, `skipped` and `released` (folder pins that no entry needs), and the first `failures`. `restore=NUMBER` ends that restore, unless the answer says `unfinished`.",
+        POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist; `unmark=true` drops their public marks; `convert=true` makes files of the named pins in a list without a tree, or with `versions=true` of those that have older versions. Answers with the numbers `restored`, `skipped` and `released` (folder pins that no entry needs), and the first `failures`. `restore=NUMBER` ends that restore, unless the answer says `unfinished`; with `public=true`, that also gives back public marks that have ended.",
             |api, call| api.import_tree(call).await;
         GET "/backup" Reader Pinfold Holders "A snapshot for `pinfold backup`: a line that describes it, the pin list, and entries that the list has no place for.",
             |api, call| api.backup(&call, false).await;

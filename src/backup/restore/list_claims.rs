@@ -36,9 +36,10 @@ impl ListClaims {
                 located => located?,
             };
             files.add(&located);
-            for pin in located.record.entry.pins().filter(|pin| needed.insert(key(pin))) {
-                digest = fingerprint((digest, pin));
-            }
+            // A list with the same pins and fewer entries must not end this import.
+            let entry = &located.record.entry;
+            digest = fingerprint((digest, entry.id, entry.keeper.map(|pin| pin.0)));
+            needed.extend(entry.pins().map(|pin| key(&pin)));
         }
         if needed.is_empty() {
             return Ok(None);

@@ -49,7 +49,7 @@ const MAX_WAITING: usize = 1 << 20;
 const MAX_GROUPS: usize = 4;
 /// How many pins have their requests and marks restored concurrently.
 const CONCURRENCY: usize = 32;
-/// The metadata key of a provisional pin, which keeps content until its line of the pin list arrives.
+/// The metadata key of a provisional pin, which keeps content until its line of the pin list, or its requests, arrive.
 const PROVISIONAL_KEY: &str = "pinfold.restoring";
 /// The lifetime of a provisional pin.
 const PROVISIONAL_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -333,9 +333,7 @@ impl PinRestore {
         for lease in leases {
             lease.done();
         }
-        let marked = pinned
-            .iter()
-            .filter(|line| line.is_public && line.may_mark && !(line.is_for_files && line.is_new()));
+        let marked = pinned.iter().filter(|line| line.is_public && line.may_mark && !line.is_marked_later());
         self.files.settle_sharing(Vec::from_iter(marked.map(|line| mark_id(&line.pin.cid)))).await?;
         for (line, done) in pinned.iter().zip(completed) {
             match done {
@@ -400,10 +398,11 @@ async fn complete(
             service.pins.recover(&cid, false).await?;
         }
     }
-    // The mark may have ended with the plain pin that the requests have replaced.
-    if line.pin.mark().is_none() || service.local.find(&cid)?.is_none_or(|now| now.mark().is_some()) {
+    if line.pin.mark().is_none() {
         return Ok(false);
     }
+    // The mark may have ended with the plain pin that the requests have replaced.
+    let Some(now) = service.local.find(&cid)?.filter(|now| now.mark().is_none()) else { return Ok(false) };
     if !line.is_public {
         files.check_pin(cid).await?;
         let private = PublicChange::MarkPin(StoredCid(cid), false);
@@ -412,7 +411,9 @@ async fn complete(
     // The end of the restore marks what only it keeps so far.
     let tree = service.local.tree();
     let opens_more = line.pin.is_first_block_only() && !stored.is_first_block_only();
-    if line.may_mark && !opens_more && !tree.is_only_restored(&stored)? {
+    // A plain pin would get the mark, and keep it when the saved claims have ended.
+    let is_for_others = (line.is_for_files || line.awaits_requests) && !now.only_requested;
+    if line.may_mark && !opens_more && !is_for_others && !tree.is_only_restored(&stored)? {
         files.mark_pin(cid, true).await?;
     }
     Ok(!line.may_mark)
@@ -428,6 +429,7 @@ async fn restore_requests(service: &BackupService, line: &PendingLine, stored: &
         return Ok(());
     }
     for request in missing {
+        pinfold_base::interruption::count_commit()?;
         let pin = Box::new(Pin { requests: vec![request], mode: PinMode::Recursive, ..stored.clone() });
         let change = RequestChange::Add { pin, instead_of: instead_of.take() };
         service.local.consensus().propose(Command::Request(change)).await?;

@@ -58,7 +58,9 @@ impl TreeMerge {
             }
             let mut ops = Vec::from_iter(pin.first.map(|id| Op::Unfinished(id, false)));
             let record = self.files.service.local.find(&cid)?;
-            released += u64::from(record.as_ref().map_or(Ok(false), |record| tree.is_only_restored(record))?);
+            if tree.restore_claim(&cid)?.is_some_and(|claim| Some(claim.restore) == self.rules.import) {
+                released += u64::from(record.as_ref().map_or(Ok(false), |pin| tree.is_only_restored(pin))?);
+            }
             if pin.was_plain && record.is_some_and(|record| !record.only_requested) {
                 if tree.needs(&cid)? {
                     ops.extend(

@@ -41,7 +41,7 @@ use cid::Cid;
 use futures::{Stream, StreamExt as _};
 use matching::{has_more_readers, MatchedName};
 use pinfold_base::clock::Timestamp;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::types::FolderAccess;
 use pinfold_peer::principal::Principal;
@@ -79,6 +79,9 @@ pub struct TreeRules {
     /// The restore that has the claims of an imported list. The merge ends it, unless an entry fails.
     #[serde(skip)]
     pub import: Option<RestoreId>,
+    /// Whether that import was asked for public marks, and so also gives those that have ended here before.
+    #[serde(skip)]
+    pub publishes: bool,
 }
 
 #[derive(Deserialize)]
@@ -191,10 +194,11 @@ struct TreeMerge {
     list_pins: list_pins::ListPins,
     /// How many records of files have been read.
     files_read: u64,
+    is_damaged: bool,
 }
 
 impl Files {
-    /// Adds the saved entries that the tree lacks.
+    /// Adds the saved entries that the tree lacks. An item of [`Kind::Corrupt`] stands for entries that cannot be read.
     pub async fn import(
         &self,
         MergeRequest { rules, reader }: MergeRequest,
@@ -219,13 +223,18 @@ impl Files {
             forecast: forecast::QuotaForecast::default(),
             list_pins: HashMap::new(),
             files_read: 0,
+            is_damaged: false,
         });
         while let Some(saved) = entries.next().await {
-            if saved.is_err() {
-                // A damaged list would stop here every time.
-                merge.queue.flush().await?;
+            match saved {
+                Ok(saved) => Box::pin(merge.take(saved)).await?,
+                Err(error) if error.kind() == Kind::Corrupt => merge.note_damage(&error),
+                Err(error) => {
+                    // A damaged list would stop here every time.
+                    merge.queue.flush().await?;
+                    return Err(error);
+                }
             }
-            Box::pin(merge.take(saved?)).await?;
         }
         Box::pin(merge.finish()).await
     }
@@ -269,6 +278,12 @@ impl TreeMerge {
             self.has_shared_origin = self.sharing.covers_origin(&self.files.tree, origin) != Ok(false);
         }
         self.restore(saved, true).await
+    }
+
+    fn note_damage(&mut self, error: &Error) {
+        self.levels.iter_mut().for_each(FolderLevel::leave_unfinished);
+        (self.is_damaged, self.queue.hides_names) = (true, false);
+        self.queue.fail("some entries".to_owned(), error);
     }
 
     async fn close_levels(&mut self, left: usize) -> Result<()> {
@@ -662,12 +677,9 @@ impl TreeMerge {
         let mut cut_off = None;
         for level in self.levels.iter_mut().filter(|level| self.files_read < level.files_end) {
             (cut_off, self.queue.hides_names) = (Some(level.path.clone()), level.is_hidden);
-            // The folder stays unfinished, so that a whole list can continue it.
-            if let MergeTarget::At(to) = &mut level.place {
-                to.is_unfinished = false;
-            }
+            level.leave_unfinished();
         }
-        let is_whole = cut_off.is_none();
+        let is_whole = cut_off.is_none() && !self.is_damaged;
         if let Some(path) = cut_off {
             self.queue.fail(
                 path,
@@ -680,6 +692,7 @@ impl TreeMerge {
             self.queue.push(vec![quota], Some(change)).await?;
         }
         self.queue.flush().await?;
+        self.withhold_failed_pins().await?;
         let released = if is_whole { Box::pin(self.settle_list_pins()).await? } else { 0 };
         let mut moves = std::mem::take(&mut self.moves);
         for former in moves.iter_mut().flat_map(|(_, places)| places) {
@@ -693,7 +706,7 @@ impl TreeMerge {
         let mut is_unfinished = false;
         if let Some(id) = self.rules.import {
             if is_whole {
-                self.files.end_import(id, &self.queue.failed_pins).await?;
+                self.files.end_import(id, self.rules.publishes, &self.queue.failed_pins).await?;
             } else {
                 self.files.forget_empty_restore(id).await;
             }
@@ -710,6 +723,13 @@ impl TreeMerge {
 }
 
 impl FolderLevel {
+    /// Keeps this run from finishing the folder, so that a whole list can continue it.
+    fn leave_unfinished(&mut self) {
+        if let MergeTarget::At(to) = &mut self.place {
+            to.is_unfinished = false;
+        }
+    }
+
     fn reported_change(&self) -> MergeChange {
         MergeChange::new(
             if self.is_removed { ChangeKind::RestoredToRemoved } else { ChangeKind::Restored },

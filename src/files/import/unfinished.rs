@@ -32,6 +32,15 @@ pub struct SavedFingerprints {
     pub fingerprints: Vec<u64>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Discarded,
+    /// The files get the public marks that have not ended here before.
+    Complete,
+    /// They get the others too.
+    Publishing,
+}
+
 /// What [`RestoreStep::NoteShared`] calls the mark of a pin.
 pub fn mark_id(cid: &Cid) -> u64 {
     derived_id("mark", &cid.to_string())
@@ -163,12 +172,18 @@ impl Files {
         is_complete: bool,
         freed: &mut (dyn FnMut(StoredCid) + Send),
     ) -> Result<()> {
-        self.release_claims(id, is_complete, &HashSet::new(), freed).await
+        let ending = if is_complete { Ending::Complete } else { Ending::Discarded };
+        self.release_claims(id, ending, &HashSet::new(), freed).await
     }
 
     /// Ends the import `id`, unless some pins are `awaited` by entries that have not come back.
     #[boxed]
-    pub(super) async fn end_import(&self, id: RestoreId, awaited: &HashSet<Cid>) -> Result<()> {
+    pub(super) async fn end_import(
+        &self,
+        id: RestoreId,
+        publishes: bool,
+        awaited: &HashSet<Cid>,
+    ) -> Result<()> {
         let (claim, mut unclaimed) = (RestoreClaim::without_content(id), Vec::new());
         // The entries that keep such a pin can go at any time.
         for cid in awaited {
@@ -177,7 +192,19 @@ impl Files {
             }
         }
         self.claim_restored(unclaimed).await?.into_iter().flatten().next().map_or(Ok(()), Err)?;
-        self.release_claims(id, true, awaited, &mut drop).await
+        let ending = if publishes { Ending::Publishing } else { Ending::Complete };
+        self.release_claims(id, ending, awaited, &mut drop).await
+    }
+
+    /// Gives the files of a pin their public mark, unless they have a mark or are restricted.
+    async fn mark_restored(&self, cid: Cid, batch: &mut OpBatch) -> Result<()> {
+        // A plain pin would get the mark, and keep it when the files have gone.
+        let unmarked =
+            self.service.local.find(&cid)?.filter(|pin| pin.only_requested && pin.mark().is_none());
+        if unmarked.map_or(Ok(false), |pin| self.tree.shows(&pin, &Viewer::Other))? {
+            self.for_import_claims().mark_pin(cid, true).await?;
+        }
+        self.push(batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await
     }
 
     /// The restore goes on if it has a claim on one of the `spared` pins.
@@ -185,30 +212,39 @@ impl Files {
     async fn release_claims(
         &self,
         id: RestoreId,
-        is_complete: bool,
+        ending: Ending,
         spared: &HashSet<Cid>,
         freed: &mut (dyn FnMut(StoredCid) + Send),
     ) -> Result<()> {
         self.principal.check_admin("end a restore")?;
+        let is_complete = ending != Ending::Discarded;
         let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();
             let page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
             let Some((last, ..)) = page.last() else { break };
             after = Some(*last);
-            let ending =
-                page.into_iter().filter(|(cid, claim, _)| claim.restore == id && !spared.contains(cid));
-            for (cid, claim, is_partial) in ending {
-                let pin = || self.service.local.find(&cid);
+            for (cid, claim, is_partial) in page.into_iter().filter(|(cid, ..)| !spared.contains(cid)) {
+                let is_own = claim.restore == id;
+                // This run may have brought back files whose claim it has left to another restore.
+                let is_marked = is_complete
+                    && claim.was_public
+                    && self.tree.needs(&cid)?
+                    && (is_own || !is_partial && !unfinished_folders::any_in(&self.tree, &cid)?)
+                    && (is_own && ending == Ending::Publishing
+                        || !self.tree.was_shared_again(mark_id(&cid))?);
+                if is_marked {
+                    self.mark_restored(cid, &mut batch).await?;
+                }
+                if !is_own {
+                    continue;
+                }
                 if !self.tree.needs(&cid)? {
-                    pin()?.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
-                } else if is_complete && claim.was_public && !self.tree.was_shared_again(mark_id(&cid))? {
-                    if pin()?.is_some_and(|pin| {
-                        pin.mark().is_none() && self.tree.shows(&pin, &Viewer::Other) == Ok(true)
-                    }) {
-                        self.mark_pin(cid, true).await?;
-                    }
-                    self.push(&mut batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await?;
+                    self.service
+                        .local
+                        .find(&cid)?
+                        .filter(Pin::is_only_filed)
+                        .inspect(|_| freed(StoredCid(cid)));
                 }
                 needs_review = true;
                 // What has not come back may be private by now, so the pin is not shared before its review.

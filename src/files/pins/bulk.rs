@@ -253,12 +253,7 @@ impl FileService {
     {
         by.check_admin("pin")?;
         let files = self.view(by).importing(id)?;
-        let importer = Importer { files: files.clone(), options, restore: Some(id) };
-        let imported = self.run_import(importer, lines).await;
-        if imported.is_err() {
-            files.forget_empty_restore(id).await;
-        }
-        imported
+        self.run_import(Importer { files, options, restore: Some(id) }, lines).await
     }
 
     pub async fn import_as<S>(
@@ -408,7 +403,7 @@ impl FileService {
             };
             checked.summary.lines += 1;
             if let Some(restore) = importer.claimant(entry).filter(|_| is_for_files) {
-                match wanted.and_then(|pin| importer.claiming(restore, (line, pin), &candidates)) {
+                match wanted.and_then(|pin| importer.claiming(restore, (entry, pin), &candidates)) {
                     Ok(Some(ready)) => checked.ready.push(ready),
                     Ok(None) => checked.summary.unchanged += 1,
                     Err(error) => checked.summary.refuse(line, &error),

@@ -75,7 +75,8 @@ pub fn is_shared_already(pin: &Pin, tree: &Tree) -> bool {
     pin.mode == PinMode::Recursive && is_public(pin, PublicScope::All, tree)
 }
 
-/// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed. Mirrors have no say.
+/// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed, or that a restore hides.
+/// Mirrors have no say.
 fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
     let mirroring = tree.mirroring()?;
@@ -94,7 +95,7 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref())
             || is_private_preview(pin, &node_path, tree)?)
-    })?;
+    })? || tree.is_hidden_by_restore(&pin.cid)?;
     if !has_private && pin.has_open_claim_in(tree)? && !direct_pins::depends_on_files(tree, &pin.cid)? {
         return Ok(true);
     }

@@ -81,9 +81,9 @@ fn send_file(
     let total = end.unwrap_or(file.metadata().map_err(failed)?.len());
     file.rewind().map_err(failed)?;
     let pins = file.try_clone().map_err(failed)?.take(end.unwrap_or(u64::MAX));
-    // The end of a restore would not bring back a public mark that has ended here before.
-    let claims = if end.is_some() && !is_public { ListClaims::begin(&ctl.client, &file)? } else { None };
+    let claims = if end.is_some() { ListClaims::begin(ctl.client, &file)? } else { None };
     let mut tree_query = Query::default();
+    tree_query.switch("public", is_public && claims.is_some());
     for query in [&mut query, &mut tree_query] {
         query.option("restore", claims.as_ref().map(|claims| claims.restore));
     }
@@ -118,7 +118,7 @@ fn print_tree(done: &serde_json::Value) -> Outcome {
     if let Some(released) = done["released"].as_u64().filter(|released| *released > 0) {
         writeln!(
             io::stderr(),
-            "{} not kept: those folders have changed here since the list was made, and their files have other pins",
+            "{} not kept: those folders have expired, or have changed here so that their files have other pins",
             counted(released, "folder pin")
         )?;
     }

@@ -366,7 +366,7 @@ const FIELDS: [&str; 20] = [
     "onlyrequested",
 ];
 /// Fields that do not affect the stored pin.
-const IGNORED: [&str; 3] = ["userallocations", "tree", "wasdirect"];
+const IGNORED: [&str; 4] = ["userallocations", "tree", "wasdirect", "lacksentries"];
 
 /// The fields of every version; all but the CID may be missing or `null`.
 #[derive(Deserialize)]

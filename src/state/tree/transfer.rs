@@ -166,7 +166,7 @@ impl EntryRecord {
     }
 }
 
-/// The time of a plain pin that an import makes of a pin that only files or requests had. A user's pin can have the saved time itself.
+/// The time of a plain pin that an import makes of a pin that only files had. A user's pin can have the saved time itself.
 pub fn interim_time(saved: i64) -> Timestamp {
     Timestamp::from_secs(saved.max(2) - 1)
 }
@@ -188,6 +188,9 @@ struct ExportedPin {
     /// Lets a restore turn the plain pin back into a direct one, which its requests then [deepen](direct_pins).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     was_direct: bool,
+    /// An unfinished restore or import may still bring entries that need it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lacks_entries: bool,
 }
 
 /// A pin as a line of an export. An added entry brings its own expiry.
@@ -206,6 +209,7 @@ fn exported(pin: &Pin) -> ExportedPin {
         replaced_by: None,
         only_linked: false,
         was_direct: false,
+        lacks_entries: false,
     }
 }
 
@@ -387,17 +391,19 @@ impl Tree {
             .transpose()
         };
         let (mut pins, mut last) = (PinReader::new(self.0.clone()).iter().filter_map(shown), None);
-        let (linked, has_links) = (self.clone(), self.is_empty(LINKED) != Ok(true));
+        let (tree, has_links) = (self.clone(), self.is_empty(LINKED) != Ok(true));
+        let has_restores = !self.restores().is_ok_and(|all| all.is_empty());
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
             let Some((pin, was_direct)) = &last else { return Ok(None) };
             let only_linked = has_links
                 && !pin.has_open_claim()
-                && !linked.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
+                && !tree.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
             let exported = exported(pin);
             // The line lacks replaced requests.
             let was_direct = *was_direct && !exported.pin.requests.is_empty();
-            let mut line = json::to_vec(&ExportedPin { only_linked, was_direct, ..exported })?;
+            let lacks_entries = has_restores && tree.restore_claim(&pin.cid)?.is_some();
+            let mut line = json::to_vec(&ExportedPin { only_linked, was_direct, lacks_entries, ..exported })?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
                 let (start, mut gap) = (line.len(), FIELD);
@@ -438,6 +444,11 @@ pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
 /// Whether only share links have kept this pin of an export. Quotes in users' text are escaped.
 pub fn is_only_linked(object: &[u8]) -> bool {
     memchr::memmem::find(object, br#","only_linked":true"#).is_some()
+}
+
+/// Whether a restore had a claim on this pin of an export. The export cannot finish that restore, and must leave it the claim.
+pub fn lacks_entries(object: &[u8]) -> bool {
+    memchr::memmem::find(object, br#""lacks_entries":true"#).is_some()
 }
 
 /// The records in one pin of an export.

@@ -299,19 +299,38 @@ fn a_public_direct_pin_does_not_publish_what_the_cluster_keeps_already() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_repeated_restore_ends_the_plain_pin_that_stood_for_a_request() {
-    let clusters = [(); 3].map(|()| Cluster::of(1));
-    let [board, whole, stopped] = clusters.each_ref().map(|cluster| &cluster.peers[0]);
+    let mut clusters = [(); 2].map(|()| Cluster::of(1));
+    clusters[1].peers[0].split_batches();
+    let [board, stopped] = clusters.each_ref().map(|cluster| &cluster.peers[0]);
     let (cid, backup) =
         (board.add_bytes("file", "requested", &["--no-pin"]), clusters[0].local("backup", &[]));
     let id = request(board, &cid);
     board.does(&["backup", "--content", &backup]);
-    whole.does(&["restore", &backup]);
-    // A restore that stops before the request leaves a plain pin with this time.
-    let time = &whole.json("GET", &format!("/allocations/{cid}"))["timestamp"];
-    let pin = serde_json::json!({ "cid": cid, "timestamp": time }).to_string();
-    assert!(stopped.fed(&["pin", "import", "-"], pin.as_bytes()).status.success());
+    for commits in (1..).take_while(|_| stopped.pinned_cids().is_empty()) {
+        stopped.stopping_after(commits, || stopped.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+    }
+    assert!(stopped.json("GET", &format!("/allocations/{cid}"))["requests"].is_null());
     stopped.does(&["restore", &backup]);
     end_request(stopped, &id);
     assert!(stopped.pinned_cids().is_empty());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_spares_a_plain_pin_that_a_list_has_made_of_a_restored_request() {
+    let clusters = [(); 3].map(|()| Cluster::of(1));
+    let [first, second, third] = clusters.each_ref().map(|cluster| &cluster.peers[0]);
+    let [backup, list] = ["backup", "list"].map(|name| clusters[0].local(name, &[]));
+    let cid = first.add_bytes("file", "requested", &["--no-pin"]);
+    let id = request(first, &cid);
+    first.does(&["backup", "--content", &backup]);
+    second.runs(&format!("restore {backup}; backup {list}"));
+    assert!(second.json("GET", &format!("/allocations/{cid}"))["metadata"]
+        .get("pinfold.restoring")
+        .is_none());
+    third.runs(&format!("pin import {list}/pinset-000001.ndjson; restore {backup}"));
+    end_request(third, &id);
+    assert_eq!(third.pinned_cids(), [cid]);
 }

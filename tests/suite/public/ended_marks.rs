@@ -1,5 +1,6 @@
 //! Every way of marking a file, against every way of hiding it.
 
+use super::direct_folders::{end_request, request};
 use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
@@ -224,4 +225,40 @@ fn pin_first_block(board: &Peer, text: &str, flags: &[&str]) -> String {
 
 pub(super) fn mark(board: &Peer, cid: &str) -> serde_json::Value {
     board.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"].take()
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_saved_mark_does_not_pass_to_a_plain_pin_that_the_backup_lacks() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let names = ["added", "ordinary", "requested"];
+    let cids = [
+        board.add_bytes(names[0], names[0], &["--public"]),
+        board.put(names[1], names[1]),
+        board.add_bytes(names[2], names[2], &["--no-pin"]),
+    ];
+    let id = request(board, &cids[2]);
+    board.runs(&format!("public {}; public {}; backup --content {backup}", cids[1], cids[2]));
+    for command in
+        [format!("restore --accounts {backup}"), format!("pin import {backup}/pinset-000001.ndjson")]
+    {
+        let (cluster, stranger) = public_board("--marked");
+        let board = &cluster.peers[0];
+        for (name, cid) in names.iter().zip(&cids) {
+            board.add_bytes(name, name, &["--no-pin"]);
+            board.does(&["pin", "add", "--no-status", cid]);
+        }
+        board.runs(&command);
+        becomes(true, || stranger.gets(&cids[0]));
+        board.runs("rm added ordinary");
+        for cid in &cids[..2] {
+            assert_withheld(board, &stranger, cid, &format!("{command}: {cid}"));
+        }
+        // An import asks for plain pins in place of requests.
+        if command.starts_with("restore") {
+            end_request(board, &id);
+            assert_withheld(board, &stranger, &cids[2], "the request");
+        }
+    }
 }

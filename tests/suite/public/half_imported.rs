@@ -11,11 +11,11 @@ use crate::support::http::send;
 use crate::support::logins::{Login, PASSWORD};
 use serde_json::{json, Value};
 
-struct Listed {
-    cluster: Cluster,
-    list: String,
-    folder: String,
-    last_file: String,
+pub(super) struct Listed {
+    pub cluster: Cluster,
+    pub list: String,
+    pub folder: String,
+    pub last_file: String,
 }
 
 /// The list of a folder that is deleted after `meanwhile`. Its blocks are still there.
@@ -24,7 +24,7 @@ fn listed(meanwhile: &str) -> Listed {
 }
 
 /// The list of a folder after the commands `before`. Those `after` must end its pin.
-fn listed_between(before: &str, after: &str) -> Listed {
+pub(super) fn listed_between(before: &str, after: &str) -> Listed {
     let mut cluster = home(&json!({}));
     cluster.peers[0].split_batches();
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
@@ -64,11 +64,11 @@ fn stop_import_after(board: &Peer, (import, list): (Import, &str), path: &str) {
     }
 }
 
-fn overview(board: &Peer) -> String {
+pub(super) fn overview(board: &Peer) -> String {
     String::from_utf8_lossy(&board.ctl(&["overview"]).stdout).into_owned()
 }
 
-fn assert_is_finished(board: &Peer) {
+pub(super) fn assert_is_finished(board: &Peer) {
     assert_eq!(board.does(&["restore", "--discard"]), "discarded 0 unfinished restores");
 }
 
@@ -421,6 +421,8 @@ fn an_import_that_has_nothing_to_wait_for_leaves_no_restore() {
     let board = &cluster.peers[0];
     board.refuses(&["pin", "import", "--rmin", "3", "--rmax", "2", &list], "replication");
     assert_is_finished(board);
+    board.refuses(&["pin", "import", "--expire-in", "1ms", &list], "too short");
+    assert_is_finished(board);
     let expired = edited(&list, |line| {
         for record in line["tree"].as_array_mut().into_iter().flatten() {
             if let Some(added) = record["claim"].as_object_mut().and_then(|claim| claim.values_mut().next()) {
@@ -440,10 +442,8 @@ fn an_import_brings_back_the_marks_of_files() {
     let (board, backup) = (&source.peers[0], source.local("backup", &[]));
     let cids = ["shared", "withheld", "plain"].map(|name| board.put(name, name));
     board.runs(&format!("public {}; private withheld", cids[0]));
-    let own = board.put("own", "pinned by a user");
-    board.runs(&format!("public {own}; backup {backup}"));
-    target.peers[0].runs(&format!("pin add --no-status {own}; pin import {backup}/pinset-000001.ndjson"));
-    assert!(mark(&target.peers[0], &own).is_null());
+    board.does(&["backup", &backup]);
+    target.peers[0].runs(&format!("pin import {backup}/pinset-000001.ndjson"));
     assert_eq!(cids.map(|cid| mark(&target.peers[0], &cid)), [json!("true"), json!("false"), Value::Null]);
 }
 

@@ -42,7 +42,7 @@ impl PinRestore {
             };
             let known = tree.restore_claim(&line.pin.cid)?;
             // Such a claim may be all that keeps content which this run cannot bring back, and would release.
-            let is_spared = (self.rules.is_selective || !line.has_content)
+            let is_spared = (self.rules.is_selective || !line.has_content || line.lacks_entries())
                 && known.is_some_and(|known| known.is_contentless_beside(&claim));
             if is_spared || tree.is_kept_without(&claim, &line.pin.cid, existing)? {
                 self.report.unchanged += 1;

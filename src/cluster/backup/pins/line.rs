@@ -9,7 +9,7 @@ use pinfold_base::input::pins::ListEntry;
 use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_state::tree::transfer::interim_time;
+use pinfold_state::tree::transfer::lacks_entries;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
 use pinfold_state::{transfer, Pin, PinMode};
 use serde::Deserialize;
@@ -24,8 +24,8 @@ pub(super) struct PendingLine {
     /// The cluster's existing pin for this CID.
     pub existing: Option<Pin>,
     pub has_content: bool,
-    /// The time of the plain pin that keeps the content until the line's requests are back, if only they have kept it.
-    interim_time: Option<Timestamp>,
+    /// Whether only requests have kept it, so that its plain pin is to last only until they are back.
+    pub awaits_requests: bool,
     /// Whether the existing pin is provisional, or only a restore's.
     pub is_interim: bool,
     /// Whether only files kept it in the backup.
@@ -89,6 +89,16 @@ impl PendingLine {
             && serde_json::from_slice(&self.text).is_ok_and(|Named { name }| name.is_none())
     }
 
+    /// Whether a public mark is left to the pin's entries, or to the end of the restore.
+    pub fn is_marked_later(&self) -> bool {
+        let is_unmarked_pin = |old: &Pin| !old.only_requested && old.mark().is_none();
+        self.is_for_files && (self.is_new() || self.existing.as_ref().is_some_and(is_unmarked_pin))
+    }
+
+    pub fn lacks_entries(&self) -> bool {
+        lacks_entries(&self.text)
+    }
+
     /// The line as `POST /pins` takes it. What it omits stays omitted, so that an existing pin keeps those options.
     pub fn to_entry(&self, is_provisional: bool) -> Result<ListEntry> {
         let json = if is_provisional {
@@ -100,8 +110,9 @@ impl PendingLine {
         if let Some(Value::Object(metadata)) = json.get_mut("metadata") {
             metadata.remove(PART_OF_KEY);
         }
-        if let Some(time) = self.interim_time {
-            json["timestamp"] = serde_json::json!(time);
+        // The record gets the metadata of a request when its plain pin ends.
+        if self.awaits_requests && self.is_new() {
+            json["metadata"][PROVISIONAL_KEY] = true.to_string().into();
         }
         if !self.may_mark {
             remove_public_marks(&mut json);
@@ -179,12 +190,8 @@ impl PinRestore {
             self.files.check_cid(&pin.cid)?;
         }
         let awaits_requests = json.only_requested && self.rules.requests && !pin.requests.is_empty();
-        let interim_time = awaits_requests.then(|| interim_time(pin.timestamp.secs));
-        let is_temporary = |old: &Pin| {
-            old.metadata.contains_key(PROVISIONAL_KEY)
-                || !old.only_requested && Some(old.timestamp) == interim_time
-        };
-        let is_interim = is_restored || existing.as_ref().is_some_and(is_temporary);
+        let is_interim =
+            is_restored || existing.as_ref().is_some_and(|old| old.metadata.contains_key(PROVISIONAL_KEY));
         Ok(PendingLine {
             index,
             text: Bytes::copy_from_slice(text),
@@ -192,7 +199,7 @@ impl PinRestore {
             is_public,
             existing,
             has_content: false,
-            interim_time,
+            awaits_requests,
             is_interim,
             is_for_files,
             may_mark,

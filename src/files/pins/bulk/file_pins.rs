@@ -7,7 +7,7 @@ use pinfold_allocator::CandidateSet;
 use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::Result;
-use pinfold_state::tree::transfer::AWAITS_ENTRIES;
+use pinfold_state::tree::transfer::{lacks_entries, AWAITS_ENTRIES};
 use pinfold_state::tree::{RestoreClaim, RestoreId, RestoreLookup as _};
 use pinfold_state::Pin;
 
@@ -23,7 +23,7 @@ impl Importer {
     pub(super) fn claiming(
         &self,
         restore: RestoreId,
-        (line, mut pin): (u64, Pin),
+        (entry, mut pin): (&ListEntry, Pin),
         candidates: &CandidateSet,
     ) -> Result<Option<ReadyPin>> {
         let (tree, existing) = (&self.files.tree, self.files.service.local.find(&pin.cid)?);
@@ -31,9 +31,12 @@ impl Importer {
         if !existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))? {
             self.files.for_import_claims().check_claim(&pin.cid, pin.mark())?;
         }
-        // The mark would go to a user's pin or request.
-        let was_public = pin.mark() == Some(true) && existing.as_ref().is_none_or(Pin::is_only_filed);
+        let was_public = pin.mark() == Some(true);
         let claim = RestoreClaim { was_public, ..RestoreClaim::without_content(restore) };
+        let is_partial = matches!(entry, ListEntry::Object { bytes, .. } if lacks_entries(bytes));
+        if is_partial && tree.restore_claim(&pin.cid)?.is_some_and(|known| known.restore != restore) {
+            return Ok(None);
+        }
         match &existing {
             Some(old) if tree.is_kept_without(&claim, &pin.cid, Some(old))? => return Ok(None),
             Some(old) => pin.allocations.clone_from(&old.allocations),
@@ -45,7 +48,7 @@ impl Importer {
         if pin.is_everywhere() {
             pin.allocations.clear();
         }
-        Ok(Some(ReadyPin { line, pin, new: existing.is_none(), claim: Some(claim) }))
+        Ok(Some(ReadyPin { line: entry.line(), pin, new: existing.is_none(), claim: Some(claim) }))
     }
 }
 
