@@ -7,7 +7,7 @@ use pinfold_client::failure::Outcome;
 use pinfold_client::Client;
 use pinfold_files::SavedFingerprints;
 use pinfold_ipfs::unixfs::hash::inline_content;
-use pinfold_state::tree::{content_fingerprint, EntryId, RestoreId};
+use pinfold_state::tree::{content_fingerprint, EntryId, RestoreId, REMOVED, ROOT};
 use serde::de::IgnoredAny;
 use std::collections::HashSet;
 
@@ -27,7 +27,9 @@ impl SavedFiles {
     pub fn add(&mut self, located: &LocatedRecord) {
         let entry = &located.record.entry;
         if entry.id == located.top {
-            let is_open = entry.access().is_none()
+            // In a damaged list, an entry may have lost the folder that restricts it.
+            let is_open = [0, ROOT, REMOVED].contains(&located.record.folder)
+                && entry.access().is_none()
                 && entry.origin.as_ref().is_none_or(|origin| {
                     origin.access.is_none() && !self.restricted.contains(&origin.folder)
                 });

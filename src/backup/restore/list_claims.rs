@@ -54,7 +54,7 @@ impl ListClaims {
         Ok(has_begun.then_some(ListClaims { restore, needed }))
     }
 
-    /// The lines of `pins`, of which those that are to be claimed say so.
+    /// The lines of `pins`, of which those that entries need say so.
     pub fn marking<R: Read>(self, pins: R) -> impl Read {
         MarkedLines { pins: BufReader::new(pins), needed: self.needed, line: Cursor::default() }
     }
@@ -74,7 +74,7 @@ impl<R: Read> Read for MarkedLines<R> {
             if line.is_empty() {
                 break;
             }
-            let is_awaited = |pin: ListedContent| !pin.is_plain && self.needed.contains(&key(&pin.cid));
+            let is_awaited = |pin: ListedContent| self.needed.contains(&key(&pin.cid));
             if line.starts_with(b"{") && ListedContent::parse(&line, 0, 0).is_ok_and(is_awaited) {
                 line.splice(..1, AWAITS_ENTRIES.iter().copied());
             }

@@ -49,8 +49,6 @@ const MAX_WAITING: usize = 1 << 20;
 const MAX_GROUPS: usize = 4;
 /// How many pins have their requests and marks restored concurrently.
 const CONCURRENCY: usize = 32;
-/// The metadata key of a provisional pin, which keeps content until its line of the pin list, or its requests, arrive.
-const PROVISIONAL_KEY: &str = "pinfold.restoring";
 /// The lifetime of a provisional pin.
 const PROVISIONAL_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
 
@@ -408,15 +406,19 @@ async fn complete(
         let private = PublicChange::MarkPin(StoredCid(cid), false);
         return service.local.consensus().propose(Command::Public(private)).await.map(|_| false);
     }
-    // The end of the restore marks what only it keeps so far.
-    let tree = service.local.tree();
-    let opens_more = line.pin.is_first_block_only() && !stored.is_first_block_only();
-    // A plain pin would get the mark, and keep it when the saved claims have ended.
-    let is_for_others = (line.is_for_files || line.awaits_requests) && !now.only_requested;
-    if line.may_mark && !opens_more && !is_for_others && !tree.is_only_restored(&stored)? {
-        files.mark_pin(cid, true).await?;
+    if !line.may_mark {
+        return Ok(true);
     }
-    Ok(!line.may_mark)
+    let opens_more = line.pin.is_first_block_only() && !stored.is_first_block_only();
+    // A plain pin would get the mark of the requests, and keep it when they have ended.
+    let is_for_others = line.awaits_requests && !now.only_requested;
+    if !line.is_for_files && !opens_more && !is_for_others {
+        files.mark_pin(cid, true).await?;
+    } else if line.is_for_files && service.local.tree().restore_claim(&cid)?.is_none() {
+        // The end of the restore marks the pins that have a claim.
+        files.mark_restored(vec![cid]).await?;
+    }
+    Ok(false)
 }
 
 /// Brings back the requests of the pinning service and the versions of names, under the same ids.

@@ -91,23 +91,6 @@ impl TreeMerge {
         Ok(())
     }
 
-    /// Gives a private mark to the plain pins of private files that have not come back, and so cannot withhold them.
-    #[boxed]
-    pub(super) async fn withhold_failed_pins(&self) -> Result<()> {
-        let tree = &self.files.tree;
-        for cid in self.queue.failed_pins.iter().filter(|_| !self.rules.dry_run) {
-            let is_open = |pin: Pin| !pin.only_requested && pin.mark().is_none();
-            if tree.is_hidden_by_restore(cid)?
-                && !tree.needs(cid)?
-                && self.files.service.local.find(cid)?.is_some_and(is_open)
-            {
-                let marking = PublicChange::MarkPin(StoredCid(*cid), false);
-                self.files.service.network.change_publicity(marking).await?;
-            }
-        }
-        Ok(())
-    }
-
     fn pin(&self, cid: Option<StoredCid>) -> Result<Option<Pin>> {
         cid.map_or(Ok(None), |cid| self.files.service.local.find(&cid.0))
     }

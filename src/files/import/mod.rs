@@ -6,6 +6,7 @@
 //! | `sharing` | folders that were shared after the backup |
 //! | `claims` | the pins that keep restored entries |
 //! | `unfinished` | the restore's own claims, until the entries are back |
+//! | `marks` | the marks of pins, once the entries are back |
 //! | `half_restored` | folders whose entries have not all come back |
 //! | `list_pins` | the pins of folders, when a list has no content |
 //! | `adoption` | a Kubo's files, which come without records |
@@ -22,6 +23,7 @@ mod claims;
 mod forecast;
 pub(crate) mod half_restored;
 mod list_pins;
+mod marks;
 mod matching;
 mod queue;
 mod report;

@@ -11,7 +11,7 @@ use pinfold_base::{runtime, Error, Result};
 use pinfold_state::roster::Token;
 use pinfold_state::tree::{
     deleted_files, unfinished_folders, EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId,
-    RestoreLookup as _, RestoreStep, StoredCid, Tree, Viewer, MAX_HIDDEN,
+    RestoreLookup as _, RestoreStep, StoredCid, Tree, MAX_HIDDEN,
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
@@ -196,17 +196,6 @@ impl Files {
         self.release_claims(id, ending, awaited, &mut drop).await
     }
 
-    /// Gives the files of a pin their public mark, unless they have a mark or are restricted.
-    async fn mark_restored(&self, cid: Cid, batch: &mut OpBatch) -> Result<()> {
-        // A plain pin would get the mark, and keep it when the files have gone.
-        let unmarked =
-            self.service.local.find(&cid)?.filter(|pin| pin.only_requested && pin.mark().is_none());
-        if unmarked.map_or(Ok(false), |pin| self.tree.shows(&pin, &Viewer::Other))? {
-            self.for_import_claims().mark_pin(cid, true).await?;
-        }
-        self.push(batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await
-    }
-
     /// The restore goes on if it has a claim on one of the `spared` pins.
     #[boxed]
     async fn release_claims(
@@ -221,30 +210,23 @@ impl Files {
         let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();
-            let page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
+            let mut page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
             let Some((last, ..)) = page.last() else { break };
             after = Some(*last);
-            for (cid, claim, is_partial) in page.into_iter().filter(|(cid, ..)| !spared.contains(cid)) {
-                let is_own = claim.restore == id;
-                // This run may have brought back files whose claim it has left to another restore.
-                let is_marked = is_complete
-                    && claim.was_public
-                    && self.tree.needs(&cid)?
-                    && (is_own || !is_partial && !unfinished_folders::any_in(&self.tree, &cid)?)
-                    && (is_own && ending == Ending::Publishing
-                        || !self.tree.was_shared_again(mark_id(&cid))?);
-                if is_marked {
-                    self.mark_restored(cid, &mut batch).await?;
-                }
-                if !is_own {
-                    continue;
-                }
+            page.retain(|(cid, ..)| !spared.contains(cid));
+            let mut marked = Vec::new();
+            // This run may also have brought back files whose claim it has left to another restore.
+            for (cid, claim, _) in page.iter().filter(|(_, claim, _)| is_complete && claim.was_public) {
+                let is_asked_for = claim.restore == id && ending == Ending::Publishing;
+                marked.extend((is_asked_for || !self.tree.was_shared_again(mark_id(cid))?).then_some(*cid));
+            }
+            self.mark_restored(marked).await?;
+            for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 if !self.tree.needs(&cid)? {
-                    self.service
-                        .local
-                        .find(&cid)?
-                        .filter(Pin::is_only_filed)
-                        .inspect(|_| freed(StoredCid(cid)));
+                    let pin = self.service.local.find(&cid)?;
+                    pin.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
+                } else if is_complete && claim.was_public && !self.tree.was_shared_again(mark_id(&cid))? {
+                    self.push(&mut batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await?;
                 }
                 needs_review = true;
                 // What has not come back may be private by now, so the pin is not shared before its review.

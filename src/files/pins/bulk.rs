@@ -39,6 +39,8 @@ use pinfold_base::log::plain;
 use pinfold_base::runtime;
 use pinfold_base::sorting::SharedSort as _;
 use pinfold_base::types::PinJson;
+use pinfold_peer::pins::amend::PROVISIONAL_KEY;
+use pinfold_peer::pins::check_expiry;
 use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
@@ -402,7 +404,8 @@ impl FileService {
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.summary.lines += 1;
-            if let Some(restore) = importer.claimant(entry).filter(|_| is_for_files) {
+            let has_expired = wanted.as_ref().is_ok_and(|pin| check_expiry(pin).is_err());
+            if let Some(restore) = importer.claimant(entry).filter(|_| is_for_files || has_expired) {
                 match wanted.and_then(|pin| importer.claiming(restore, (entry, pin), &candidates)) {
                     Ok(Some(ready)) => checked.ready.push(ready),
                     Ok(None) => checked.summary.unchanged += 1,
@@ -497,9 +500,7 @@ impl FileService {
                 }
             }
             let factors = allocator::check_factors(pin.replication_min, pin.replication_max);
-            if let Err(error) =
-                factors.and_then(|()| pin.check()).and_then(|()| pinfold_peer::pins::check_expiry(&pin))
-            {
+            if let Err(error) = factors.and_then(|()| pin.check()).and_then(|()| check_expiry(&pin)) {
                 checked.summary.refuse(line, &error);
                 continue;
             }
@@ -655,7 +656,9 @@ fn keep_existing(old: &Pin, wanted: &Pin) -> Pin {
     let name = if old.name.is_empty() { &wanted.name } else { &old.name };
     // With the time of the files' pin, a new plain pin would pass for one that an import has made for them.
     let timestamp = if old.only_requested { Timestamp::now() } else { old.timestamp };
-    Pin { name: name.clone(), expire_at, timestamp, only_requested: false, ..old.clone() }
+    let mut kept = Pin { name: name.clone(), expire_at, timestamp, only_requested: false, ..old.clone() };
+    kept.metadata.remove(PROVISIONAL_KEY);
+    kept
 }
 
 enum PinDecision {

@@ -25,6 +25,9 @@ use serde::{Deserialize, Serialize};
 use smol::lock::Mutex;
 use std::time::Duration;
 
+/// The metadata key of a restore's provisional pin, which keeps content until its line of the pin list, or its requests, arrive.
+/// The next restore may end such a pin, so no other pin inherits the key.
+pub const PROVISIONAL_KEY: &str = "pinfold.restoring";
 /// Pins, keeping the unset options, and returns the resulting pin.
 const AMEND: Method<Amendment, Vec<u8>> = Method::of_holders("cluster.amend", REPLY_TIMEOUT);
 /// How long the leader may take: a commit on slow cards, plus a few queued ahead of it.
@@ -191,7 +194,7 @@ pub fn keep_open(pin: &mut Pin, old: &Pin, keep: KeptOptions) {
         pin.replication_max = old.replication_max;
     }
     if keep.metadata {
-        for (key, value) in &old.metadata {
+        for (key, value) in old.metadata.iter().filter(|(key, _)| *key != PROVISIONAL_KEY) {
             pin.metadata.entry(key.clone()).or_insert_with(|| value.clone());
         }
     }

@@ -1,6 +1,6 @@
 //! The pin that `pin update` makes from the options of another.
 
-use super::amend::keep_alive;
+use super::amend::{keep_alive, PROVISIONAL_KEY};
 use super::options::PinOptions;
 use super::parts::PART_OF_KEY;
 use super::{check_expiry, PinService, NOT_PINNED};
@@ -83,9 +83,10 @@ impl PinService {
             ..record
         };
         pin.drop_replacement_keys();
-        // The leader would end a pin with these keys for the sake of another.
+        // The leader or a restore would end a pin with these keys for the sake of another.
         let is_passed_on = |key: &str| {
-            ![FOLLOW_KEY, PART_OF_KEY, SUCCEEDS_KEY].contains(&key) || options.metadata.contains_key(key)
+            ![FOLLOW_KEY, PART_OF_KEY, PROVISIONAL_KEY, SUCCEEDS_KEY].contains(&key)
+                || options.metadata.contains_key(key)
         };
         pin.metadata.retain(|key, _| is_shown && is_passed_on(key));
         pin.metadata.extend(spares_entries.then(|| (SUCCEEDS_KEY.to_owned(), source.to_string())));

@@ -431,7 +431,12 @@ pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
         let mut line = Vec::new();
         offset += export.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? as u64;
         let length = pin_in(&line).len();
-        if line.is_empty() || length == line.len() && end.is_none() {
+        let is_before_tree = length == line.len() && end.is_none();
+        // Damage may have overwritten the beginning of the tree.
+        if is_before_tree && line.contains(&0) {
+            continue;
+        }
+        if line.is_empty() || is_before_tree {
             return Ok(end);
         }
         line.truncate(length);

@@ -300,21 +300,25 @@ fn a_public_direct_pin_does_not_publish_what_the_cluster_keeps_already() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_repeated_restore_ends_the_plain_pin_that_stood_for_a_request() {
-    let mut clusters = [(); 2].map(|()| Cluster::of(1));
-    clusters[1].peers[0].split_batches();
-    let [board, stopped] = clusters.each_ref().map(|cluster| &cluster.peers[0]);
-    let (cid, backup) =
-        (board.add_bytes("file", "requested", &["--no-pin"]), clusters[0].local("backup", &[]));
-    let id = request(board, &cid);
-    board.does(&["backup", "--content", &backup]);
-    for commits in (1..).take_while(|_| stopped.pinned_cids().is_empty()) {
-        stopped.stopping_after(commits, || stopped.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+fn a_repeated_restore_ends_the_plain_pin_that_stood_for_a_request_unless_a_user_has_pinned_it() {
+    for meanwhile in ["", "pin add --no-status CID", "pin import LIST"] {
+        let mut clusters = [(); 2].map(|()| Cluster::of(1));
+        clusters[1].peers[0].split_batches();
+        let [board, stopped] = clusters.each_ref().map(|cluster| &cluster.peers[0]);
+        let cid = board.add_bytes("file", "requested", &["--no-pin"]);
+        let (backup, own) = (clusters[0].local("backup", &[]), clusters[0].local("own", &[("list", &cid)]));
+        let id = request(board, &cid);
+        board.does(&["backup", "--content", &backup]);
+        for commits in (1..).take_while(|_| stopped.pinned_cids().is_empty()) {
+            stopped
+                .stopping_after(commits, || stopped.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+        }
+        assert!(stopped.json("GET", &format!("/allocations/{cid}"))["requests"].is_null());
+        stopped.runs(&meanwhile.replace("CID", &cid).replace("LIST", &format!("{own}/list")));
+        stopped.does(&["restore", &backup]);
+        end_request(stopped, &id);
+        assert_eq!(stopped.pinned_cids().is_empty(), meanwhile.is_empty(), "{meanwhile}");
     }
-    assert!(stopped.json("GET", &format!("/allocations/{cid}"))["requests"].is_null());
-    stopped.does(&["restore", &backup]);
-    end_request(stopped, &id);
-    assert!(stopped.pinned_cids().is_empty());
 }
 
 #[test]

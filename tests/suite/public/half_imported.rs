@@ -73,7 +73,7 @@ pub(super) fn assert_is_finished(board: &Peer) {
 }
 
 /// A copy of a list, with changed lines.
-fn edited(list: &str, edit: impl Fn(&mut Value)) -> String {
+pub(super) fn edited(list: &str, edit: impl Fn(&mut Value)) -> String {
     let whole = std::fs::read_to_string(list).expect("a list");
     let lines = whole.lines().map(|line| {
         let mut line = serde_json::from_str(line).expect("JSON");

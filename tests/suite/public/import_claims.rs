@@ -1,8 +1,9 @@
 //! The claims and marks of `pin import`, beside other runs and other pins.
 
-use super::ended_marks::{assert_withheld, public_board};
+use super::direct_folders::{end_request, request};
+use super::ended_marks::{assert_withheld, mark, public_board};
 use super::gateway::home;
-use super::half_imported::{assert_is_finished, listed_between, overview, Listed};
+use super::half_imported::{assert_is_finished, edited, listed_between, overview, Listed};
 use super::half_restored::without_last_file;
 use super::restoring::{catch_up, status};
 use crate::support::cluster::Cluster;
@@ -51,7 +52,7 @@ fn a_public_import_shares_only_the_common_files() {
     let (cluster, stranger) = public_board("--marked");
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
     let [common, private] = ["common", "ann/private"].map(|path| board.put(path, path));
-    board.does(&["backup", &backup]);
+    board.runs(&format!("cp ann/private copy; rm copy; backup {backup}"));
     // The second time, the mark has ended here before.
     for round in ["first", "second"] {
         board.runs("rm common ann/private; removed --empty");
@@ -64,16 +65,83 @@ fn a_public_import_shares_only_the_common_files() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn a_saved_mark_stays_off_a_file_that_is_restricted_here() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    board.runs("mkdir docs");
+    let cids = ["requested", "removed"].map(|name| board.put(&format!("docs/{name}"), name));
+    board.runs(&format!("public {}; public {}; backup --content {backup}", cids[0], cids[1]));
+    for command in
+        [format!("restore --accounts {backup}"), format!("pin import {backup}/pinset-000001.ndjson")]
+    {
+        let (cluster, stranger) = public_board("--marked");
+        let board = &cluster.peers[0];
+        request(board, &board.add_bytes("file", "requested", &["--no-pin"]));
+        board.put("copy", "removed");
+        board.runs(&format!("rm copy; mkdir docs; access docs --write ann; {command}"));
+        assert_eq!(board.names("docs").len(), 2);
+        for cid in &cids {
+            assert_withheld(board, &stranger, cid, &format!("{command}: {cid}"));
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_comes_back_although_its_plain_pin_has_expired() {
+    let cluster = Cluster::of(1);
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    let cid = board.put("file", "content");
+    board.runs(&format!(
+        "pin add --public --name brief {cid}; backup {backup}; pin rm {cid}; rm file; removed --empty"
+    ));
+    becomes(true, || board.pinned_cids().is_empty());
+    let list = format!("{backup}/pinset-000001.ndjson");
+    board.does(&["pin", "import", &edited(&list, |line| line["expire_at"] = json!("2020-01-01T00:00:00Z"))]);
+    board.runs("ipfs gc");
+    assert_eq!((board.read("file"), mark(board, &cid)), ("content".to_owned(), json!(null)));
+    board.runs("rm file; removed --empty");
+    becomes(true, || board.pinned_cids().is_empty());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_file_is_hidden_if_the_first_line_with_its_folder_is_lost() {
+    let cluster = home(&json!({}));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    let [_, bea] = ["ann", "bea"].map(|name| board.add_user(name, &[]));
+    let cid = board.put("ann/diary", "private");
+    board.runs(&format!("backup {backup}; rm ann/diary; removed --empty"));
+    becomes(true, || board.pinned_cids().is_empty());
+    let list = edited(&format!("{backup}/pinset-000001.ndjson"), |line| {
+        line["tree"].as_array_mut().unwrap().retain(|record| record["entry"]["name"] == "diary");
+    });
+    let rest = std::fs::read_to_string(&list).unwrap();
+    std::fs::write(&list, format!("{}\n{rest}", "\0".repeat(64))).unwrap();
+    board.refuses(&["pin", "import", &list], "line 1 is damaged");
+    board.runs("public --all");
+    catch_up(board, "later");
+    assert_eq!(status(board, &cid), 404);
+    assert_ne!(bea.status(board.rest(), &format!("GET /ipfs/{cid}")), 200);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_plain_pin_of_a_private_file_is_withheld_although_the_file_is_not_back() {
-    for is_refused in [true, false] {
+    for (is_refused, is_requested) in [(true, false), (false, false), (true, true)] {
         let mut cluster = home(&json!({}));
         cluster.peers[0].split_batches();
         let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
         board.add_user("ann", &[]);
-        let cid = board.put("ann/diary", "private");
-        board.runs(&format!(
-            "pin add {cid}; backup --content {backup}; pin rm {cid}; rm ann/diary; removed --empty"
-        ));
+        let cid = board.put("diary", "private");
+        let id = is_requested.then(|| request(board, &cid));
+        board.runs(&if is_requested { String::new() } else { format!("pin add {cid}") });
+        board.runs(&format!("mv diary ann; backup --content {backup}"));
+        match id {
+            Some(id) => end_request(board, &id),
+            None => board.runs(&format!("pin rm {cid}")),
+        }
+        board.runs("rm ann/diary; removed --empty");
         becomes(true, || board.pinned_cids().is_empty());
         if is_refused {
             board.runs("quota ann 1B");
@@ -84,7 +152,7 @@ fn the_plain_pin_of_a_private_file_is_withheld_although_the_file_is_not_back() {
         }
         board.runs("public --all");
         catch_up(board, "later");
-        assert_eq!((board.names("ann").len(), status(board, &cid)), (0, 404), "{is_refused}");
+        assert_eq!((board.names("ann").len(), status(board, &cid)), (0, 404), "{is_refused}, {is_requested}");
     }
 }
 

@@ -242,6 +242,8 @@ impl PinListReader {
 
     /// Records a line that is not a pin. `why` is `None` if the line may be a title.
     fn refuse(&mut self, line: NumberedLine, why: Option<String>) {
+        let damage = || line.1.contains(&0).then(|| "it has zero bytes, so the list is damaged".to_owned());
+        let why = why.or_else(damage);
         self.above.push((line, why));
         if self.begun || self.above.len() > MAX_HEADING {
             self.emit_skipped(false);

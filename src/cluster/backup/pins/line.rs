@@ -1,6 +1,6 @@
 //! One line of a restored pin list, and how it relates to the pin that the cluster has.
 
-use super::{PinRestore, PROVISIONAL_FOR, PROVISIONAL_KEY};
+use super::{PinRestore, PROVISIONAL_FOR};
 use crate::backup::StoredPart;
 use bytes::Bytes;
 use pinfold_base::clock::Timestamp;
@@ -8,6 +8,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::ListEntry;
 use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
+use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_state::tree::transfer::lacks_entries;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
@@ -89,10 +90,9 @@ impl PendingLine {
             && serde_json::from_slice(&self.text).is_ok_and(|Named { name }| name.is_none())
     }
 
-    /// Whether a public mark is left to the pin's entries, or to the end of the restore.
+    /// Whether the pin's entries may still need their public mark.
     pub fn is_marked_later(&self) -> bool {
-        let is_unmarked_pin = |old: &Pin| !old.only_requested && old.mark().is_none();
-        self.is_for_files && (self.is_new() || self.existing.as_ref().is_some_and(is_unmarked_pin))
+        self.is_for_files && (self.is_new() || self.existing.as_ref().is_some_and(|old| old.mark().is_none()))
     }
 
     pub fn lacks_entries(&self) -> bool {

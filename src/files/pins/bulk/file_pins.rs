@@ -1,12 +1,14 @@
-//! The lines of an export whose pins only files had, and whose entries follow in another request. They get the claims of a
+//! The lines of an export whose pins only files had or still have, and whose entries follow in another request. They get the claims of a
 //! restore instead of plain pins.
 
 use super::{allocated, ImportSummary, Importer, ReadyPin};
 use crate::Files;
 use pinfold_allocator::CandidateSet;
+use pinfold_base::clock::Timestamp;
 use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::Result;
+use pinfold_peer::pins::check_expiry;
 use pinfold_state::tree::transfer::{lacks_entries, AWAITS_ENTRIES};
 use pinfold_state::tree::{RestoreClaim, RestoreId, RestoreLookup as _};
 use pinfold_state::Pin;
@@ -27,12 +29,21 @@ impl Importer {
         candidates: &CandidateSet,
     ) -> Result<Option<ReadyPin>> {
         let (tree, existing) = (&self.files.tree, self.files.service.local.find(&pin.cid)?);
+        let has_expired = check_expiry(&pin).is_err();
+        if has_expired {
+            // The options were those of the plain pin, and have ended with it.
+            let mark = self.options.is_public().then_some(true).or(pin.private_mark());
+            (pin.name, pin.metadata) = Default::default();
+            pin.expire_at = Timestamp::ZERO;
+            pin.set_mark(mark);
+        }
         // A claim shows nothing, so any admin may continue it.
         if !existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))? {
             self.files.for_import_claims().check_claim(&pin.cid, pin.mark())?;
         }
         let was_public = pin.mark() == Some(true);
-        let claim = RestoreClaim { was_public, ..RestoreClaim::without_content(restore) };
+        let claim =
+            RestoreClaim { was_public, needs_label: has_expired, ..RestoreClaim::without_content(restore) };
         let is_partial = matches!(entry, ListEntry::Object { bytes, .. } if lacks_entries(bytes));
         if is_partial && tree.restore_claim(&pin.cid)?.is_some_and(|known| known.restore != restore) {
             return Ok(None);

@@ -1,0 +1,79 @@
+//! The marks that a restore or an import can give to pins only when it knows which entries are back.
+
+use super::{mark_id, TreeMerge};
+use crate::Files;
+use cid::Cid;
+use futures::{stream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::runtime::{self, boxed};
+use pinfold_base::text::counted;
+use pinfold_base::Result;
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::mirrors::MirrorLookup as _;
+use pinfold_state::tree::{unfinished_folders, NodePath, RestoreLookup as _, StoredCid, ROOT};
+use pinfold_state::Pin;
+
+/// How many marks are committed concurrently.
+const CONCURRENCY: usize = 32;
+
+impl Files {
+    /// Gives saved public marks to the files of these pins, as far as a common folder has them whole.
+    #[boxed]
+    pub async fn mark_restored(&self, pins: Vec<Cid>) -> Result<()> {
+        self.principal.check_admin("publish")?;
+        let files = self.clone();
+        let marked = runtime::unblock(move || files.those_to_mark(pins)).await?;
+        let count = marked.len() as u64;
+        if count == 0 {
+            return Ok(());
+        }
+        self.mark_all(marked.clone(), true).await?;
+        self.audit(&format!("marked {} as public", counted(count, "restored pin"))).await;
+        self.settle_sharing(marked.iter().map(mark_id)).await
+    }
+
+    /// Blocks.
+    fn those_to_mark(&self, pins: Vec<Cid>) -> Result<Vec<Cid>> {
+        let (tree, mirroring, mut marked) = (&self.tree, self.tree.mirroring()?, Vec::new());
+        // A plain pin would get the mark, and keep it when the files have gone.
+        let is_unmarked = |pin: Pin| pin.only_requested && pin.mark().is_none();
+        for cid in pins {
+            let is_common = |path: NodePath| {
+                Ok(path.shows_to_everybody(&cid)
+                    && !mirroring.covers(&path)
+                    && !unfinished_folders::contains(tree, &path.node)?)
+            };
+            if self.service.local.find(&cid)?.is_some_and(is_unmarked) && tree.any_user(&cid, is_common)? {
+                marked.push(cid);
+            }
+        }
+        Ok(marked)
+    }
+
+    async fn mark_all(&self, pins: Vec<Cid>, public: bool) -> Result<()> {
+        let marking =
+            |cid| self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), public));
+        stream::iter(pins).map(Ok).try_for_each_concurrent(CONCURRENCY, marking).await
+    }
+}
+
+impl TreeMerge {
+    /// Gives a private mark to the plain pins and requests of private files that have not come back, and so cannot withhold
+    /// them. A damaged list hides common files too, and its import stays unfinished.
+    #[boxed]
+    pub(super) async fn withhold_failed_pins(&self) -> Result<()> {
+        if self.rules.dry_run || self.is_damaged {
+            return Ok(());
+        }
+        let (tree, mut exposed) = (&self.files.tree, Vec::new());
+        let is_open = |pin: Pin| pin.has_open_claim() && pin.mark().is_none();
+        for cid in &self.queue.failed_pins {
+            if tree.is_hidden_by_restore(cid)?
+                && self.files.service.local.find(cid)?.is_some_and(is_open)
+                && !tree.any_user(cid, |path| Ok(path.area() == ROOT))?
+            {
+                exposed.push(*cid);
+            }
+        }
+        self.files.mark_all(exposed, false).await
+    }
+}
