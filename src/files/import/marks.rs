@@ -6,11 +6,11 @@ use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
-use pinfold_base::Result;
+use pinfold_base::{Error, Result};
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{unfinished_folders, NodePath, RestoreLookup as _, StoredCid, ROOT};
-use pinfold_state::Pin;
+use pinfold_state::{Pin, PinReader};
 
 /// How many marks are committed concurrently.
 const CONCURRENCY: usize = 32;
@@ -49,6 +49,32 @@ impl Files {
         Ok(marked)
     }
 
+    /// Gives a private mark to the plain pins and requests that only a restore withholds, before it ends without their files.
+    #[boxed]
+    pub(super) async fn withhold_hidden_pins(&self) -> Result<()> {
+        if !self.tree.hides_restored()? {
+            return Ok(());
+        }
+        let files = self.clone();
+        let exposed = runtime::unblock(move || {
+            let mut exposed = Vec::new();
+            for pin in &PinReader::new(files.tree.0.clone()) {
+                let pin = pin?;
+                exposed.extend(files.depends_on_hiding(&pin)?.then_some(pin.cid));
+            }
+            Ok::<_, Error>(exposed)
+        });
+        self.mark_all(exposed.await?, false).await
+    }
+
+    /// Whether a pin would be shared if no restore hid its content as that of a private file.
+    fn depends_on_hiding(&self, pin: &Pin) -> Result<bool> {
+        Ok(pin.has_open_claim()
+            && pin.mark().is_none()
+            && self.tree.is_hidden_by_restore(&pin.cid)?
+            && !self.tree.any_user(&pin.cid, |path| Ok(path.area() == ROOT))?)
+    }
+
     async fn mark_all(&self, pins: Vec<Cid>, public: bool) -> Result<()> {
         let marking =
             |cid| self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), public));
@@ -64,15 +90,10 @@ impl TreeMerge {
         if self.rules.dry_run || self.is_damaged {
             return Ok(());
         }
-        let (tree, mut exposed) = (&self.files.tree, Vec::new());
-        let is_open = |pin: Pin| pin.has_open_claim() && pin.mark().is_none();
+        let mut exposed = Vec::new();
         for cid in &self.queue.failed_pins {
-            if tree.is_hidden_by_restore(cid)?
-                && self.files.service.local.find(cid)?.is_some_and(is_open)
-                && !tree.any_user(cid, |path| Ok(path.area() == ROOT))?
-            {
-                exposed.push(*cid);
-            }
+            let Some(pin) = self.files.service.local.find(cid)? else { continue };
+            exposed.extend(self.files.depends_on_hiding(&pin)?.then_some(*cid));
         }
         self.files.mark_all(exposed, false).await
     }

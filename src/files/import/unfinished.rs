@@ -207,6 +207,9 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("end a restore")?;
         let is_complete = ending != Ending::Discarded;
+        if !is_complete {
+            self.withhold_hidden_pins().await?;
+        }
         let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();

@@ -153,6 +153,9 @@ fn the_plain_pin_of_a_private_file_is_withheld_although_the_file_is_not_back() {
         board.runs("public --all");
         catch_up(board, "later");
         assert_eq!((board.names("ann").len(), status(board, &cid)), (0, 404), "{is_refused}, {is_requested}");
+        board.runs("restore --discard");
+        catch_up(board, "last");
+        assert_eq!(status(board, &cid), 404, "discarded: {is_refused}, {is_requested}");
     }
 }
 
