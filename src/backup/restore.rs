@@ -238,10 +238,17 @@ pub fn discard(client: &Client, out: &mut Output) -> Outcome {
     let answer = client.call(&Method::DELETE, "/restore")?.unwrap_or_default();
     match out.encoding {
         Encoding::Json => out.json(&answer),
-        Encoding::Text => out.text(&format!(
-            "discarded {}\n",
-            counted(answer["discarded"].as_u64().unwrap_or(0), "unfinished restore")
-        )),
+        Encoding::Text => {
+            let count = counted(answer["discarded"].as_u64().unwrap_or(0), "unfinished restore");
+            out.text(&format!("discarded {count}\n"))?;
+            for cid in answer["withheld"].as_array().into_iter().flatten().filter_map(|cid| cid.as_str()) {
+                let advice = here(&format!("`pinfold public {cid}` shares it"));
+                out.text(&format!(
+                    "{cid} has got a private mark, because its file may have been private: {advice}\n"
+                ))?;
+            }
+            Ok(())
+        }
     }
 }
 

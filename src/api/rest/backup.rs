@@ -79,7 +79,9 @@ impl Rest {
     }
 
     pub(super) async fn discard_restores(&self, call: &RestCall) -> Result<Response> {
-        answer(&serde_json::json!({ "discarded": self.editing(call).await?.discard_restores().await? }))
+        let (discarded, withheld) = self.editing(call).await?.discard_restores().await?;
+        let withheld = Vec::from_iter(withheld.iter().map(ToString::to_string));
+        answer(&serde_json::json!({ "discarded": discarded, "withheld": withheld }))
     }
 
     pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {

@@ -6,7 +6,7 @@ use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
-use pinfold_base::{Error, Result};
+use pinfold_base::Result;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::{unfinished_folders, NodePath, RestoreLookup as _, StoredCid, ROOT};
@@ -49,22 +49,32 @@ impl Files {
         Ok(marked)
     }
 
-    /// Gives a private mark to the plain pins and requests that only a restore withholds, before it ends without their files.
-    #[boxed]
-    pub(super) async fn withhold_hidden_pins(&self) -> Result<()> {
+    /// The plain pins and requests that only unfinished restores withhold.
+    pub(super) async fn hidden_pins(&self) -> Result<Vec<Cid>> {
         if !self.tree.hides_restored()? {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let files = self.clone();
-        let exposed = runtime::unblock(move || {
-            let mut exposed = Vec::new();
+        runtime::unblock(move || {
+            let mut hidden = Vec::new();
             for pin in &PinReader::new(files.tree.0.clone()) {
                 let pin = pin?;
-                exposed.extend(files.depends_on_hiding(&pin)?.then_some(pin.cid));
+                hidden.extend(files.depends_on_hiding(&pin)?.then_some(pin.cid));
             }
-            Ok::<_, Error>(exposed)
-        });
-        self.mark_all(exposed.await?, false).await
+            Ok(hidden)
+        })
+        .await
+    }
+
+    /// Gives a private mark to such pins, whose files will not come back.
+    #[boxed]
+    pub(super) async fn withhold(&self, pins: Vec<Cid>) -> Result<()> {
+        if !pins.is_empty() {
+            let count = counted(pins.len() as u64, "pin");
+            self.audit(&format!("marked {count} as private, for files that a restore has not brought back"))
+                .await;
+        }
+        self.mark_all(pins, false).await
     }
 
     /// Whether a pin would be shared if no restore hid its content as that of a private file.
@@ -95,6 +105,6 @@ impl TreeMerge {
             let Some(pin) = self.files.service.local.find(cid)? else { continue };
             exposed.extend(self.files.depends_on_hiding(&pin)?.then_some(*cid));
         }
-        self.files.mark_all(exposed, false).await
+        self.files.withhold(exposed).await
     }
 }

@@ -96,13 +96,19 @@ impl Files {
         Files { is_restoring: true, ..self.clone() }
     }
 
-    /// Ends a restore if it has no claim. It expires otherwise, so a failure is only logged.
+    /// Ends a restore if it has no claim, and no pin needs to stay hidden. It expires otherwise, so a failure is only logged.
     #[boxed]
     pub async fn forget_empty_restore(&self, id: RestoreId) {
-        if self.principal.check_admin("end a restore").is_err() {
-            return;
-        }
-        if let Err(error) = self.commit(vec![Op::Restore(RestoreStep::End(id))]).await {
+        let ending = async {
+            self.principal.check_admin("end a restore")?;
+            let is_empty =
+                self.tree.restores()?.iter().any(|(known, restore)| *known == id && restore.pins == 0);
+            if is_empty && self.hidden_pins().await?.is_empty() {
+                self.commit(vec![Op::Restore(RestoreStep::End(id))]).await?;
+            }
+            Ok::<_, Error>(())
+        };
+        if let Err(error) = ending.await {
             log::debug!(target: "cluster", "a failed import stays listed as unfinished: {error}");
         }
     }
@@ -207,9 +213,6 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("end a restore")?;
         let is_complete = ending != Ending::Discarded;
-        if !is_complete {
-            self.withhold_hidden_pins().await?;
-        }
         let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();
@@ -272,9 +275,9 @@ impl Files {
     }
 
     /// Gives up what unfinished restores have not put in place. Returns their number, in which all imports without claims
-    /// count as one.
+    /// count as one, and the pins that have got a private mark.
     #[boxed]
-    pub async fn discard_restores(&self) -> Result<usize> {
+    pub async fn discard_restores(&self) -> Result<(usize, Vec<Cid>)> {
         self.principal.check_admin("end a restore")?;
         let (restores, unclaimed) = (self.tree.restores()?, self.unclaimed_pins().await?);
         let count = restores.len().max(usize::from(!unclaimed.is_empty()));
@@ -282,11 +285,13 @@ impl Files {
         for _ in 0..count {
             self.audit("discarded an unfinished restore").await;
         }
+        let withheld = self.hidden_pins().await?;
+        self.withhold(withheld.clone()).await?;
         self.give_up(unclaimed.into_iter().map(|(pin, _)| pin).collect()).await?;
         for (id, _) in &restores {
             self.end_restore(*id, false, &mut drop).await?;
         }
-        Ok(count)
+        Ok((count, withheld))
     }
 
     async fn is_abandoned(&self, last_run: Timestamp) -> Result<bool> {
@@ -298,6 +303,7 @@ impl Files {
     pub(crate) async fn expire_restores(&self) -> Result<()> {
         for (id, restore) in self.tree.restores()? {
             if self.is_abandoned(Timestamp::from_unix_nanos(restore.renewed)).await? {
+                self.withhold(self.hidden_pins().await?).await?;
                 self.end_restore(id, false, &mut drop).await?;
                 log::info!(target: "cluster", "discarded a restore that was abandoned a week ago");
             }

@@ -384,16 +384,16 @@ impl FileService {
         let mut drafted: HashMap<Cid, usize> = HashMap::with_capacity(batch.len());
         for entry in batch {
             let line = entry.line();
-            let mut is_for_files = false;
-            let wanted = match entry {
+            let (mut is_for_files, mut has_requests) = (false, false);
+            let mut wanted = match entry {
                 ListEntry::Object { key, bytes, .. } => {
                     let json = transfer::read_object(key.clone(), bytes);
                     // Objects that are not pins in their own right are skipped like comments.
                     let Some(json) = json.map_err(|e| e.context("not a pin")).transpose() else {
                         continue;
                     };
-                    is_for_files =
-                        json.as_ref().is_ok_and(|json| json.only_requested && json.requests.is_empty());
+                    has_requests = json.as_ref().is_ok_and(|json| !json.requests.is_empty());
+                    is_for_files = !has_requests && json.as_ref().is_ok_and(|json| json.only_requested);
                     json.and_then(|json| self.whole(&json, options, &members))
                 }
                 ListEntry::Pin { pin, .. } => self.listed(pin, options),
@@ -404,8 +404,11 @@ impl FileService {
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.summary.lines += 1;
-            let has_expired = wanted.as_ref().is_ok_and(|pin| check_expiry(pin).is_err());
-            if let Some(restore) = importer.claimant(entry).filter(|_| is_for_files || has_expired) {
+            let claimant = importer.claimant(entry);
+            if let Some(pin) = wanted.as_mut().ok().filter(|_| claimant.is_some()) {
+                is_for_files |= importer.drop_expired_options(pin) && !has_requests;
+            }
+            if let Some(restore) = claimant.filter(|_| is_for_files) {
                 match wanted.and_then(|pin| importer.claiming(restore, (entry, pin), &candidates)) {
                     Ok(Some(ready)) => checked.ready.push(ready),
                     Ok(None) => checked.summary.unchanged += 1,

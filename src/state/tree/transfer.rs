@@ -433,7 +433,7 @@ pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
         let length = pin_in(&line).len();
         let is_before_tree = length == line.len() && end.is_none();
         // Damage may have overwritten the beginning of the tree.
-        if is_before_tree && line.contains(&0) {
+        if is_before_tree && is_damaged(&line) {
             continue;
         }
         if line.is_empty() || is_before_tree {
@@ -444,6 +444,12 @@ pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
             (end, last) = (Some(offset), line);
         }
     }
+}
+
+fn is_damaged(line: &[u8]) -> bool {
+    line.contains(&0)
+        || std::str::from_utf8(line).is_err()
+        || line.starts_with(b"{") && serde_json::from_slice::<serde::de::IgnoredAny>(line).is_err()
 }
 
 /// Whether only share links have kept this pin of an export. Quotes in users' text are escaped.

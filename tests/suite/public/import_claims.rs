@@ -86,6 +86,57 @@ fn a_saved_mark_stays_off_a_file_that_is_restricted_here() {
     }
 }
 
+/// The list of a backup, in which all plain pins have expired.
+fn expired(backup: &str) -> String {
+    edited(&format!("{backup}/pinset-000001.ndjson"), |line| {
+        line["expire_at"] = json!("2020-01-01T00:00:00Z")
+    })
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_private_mark_and_the_request_of_a_file_outlast_its_expired_pin() {
+    let (source, target) = (Cluster::of(1), Cluster::of(1));
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let [marked, requested] = ["marked", "requested"].map(|name| board.put(name, name));
+    request(board, &requested);
+    board.runs(&format!("pin add {marked}; pin add {requested}; private marked; backup {backup}"));
+    let board = &target.peers[0];
+    board.does(&["pin", "import", "--public", &expired(&backup)]);
+    assert_eq!(mark(board, &marked), "false");
+    board.runs("rm marked requested; removed --empty");
+    becomes(vec![requested], || board.pinned_cids());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_marks_a_common_file_whose_content_was_only_private_here() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let cid = board.put("file", "content");
+    board.runs(&format!("public {cid}; backup --content {backup}"));
+    let (cluster, stranger) = public_board("--marked");
+    cluster.peers[0].put("ann/copy", "content");
+    cluster.peers[0].does(&["restore", "--accounts", &backup]);
+    becomes(true, || stranger.gets(&cid));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_damaged_import_without_claims_goes_on_hiding_a_plain_pin() {
+    let cluster = home(&json!({}));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    let cid = board.put("ann/diary", "private");
+    board.runs(&format!("pin add {cid}; backup {backup}; rm ann/diary; removed --empty; quota ann 1B"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    std::fs::write(&list, [std::fs::read(&list).unwrap(), vec![0; 64]].concat()).unwrap();
+    board.refuses(&["pin", "import", &list], "ann/diary");
+    board.runs("public --all");
+    catch_up(board, "later");
+    assert_eq!(status(board, &cid), 404);
+}
+
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_file_comes_back_although_its_plain_pin_has_expired() {
@@ -96,8 +147,7 @@ fn a_file_comes_back_although_its_plain_pin_has_expired() {
         "pin add --public --name brief {cid}; backup {backup}; pin rm {cid}; rm file; removed --empty"
     ));
     becomes(true, || board.pinned_cids().is_empty());
-    let list = format!("{backup}/pinset-000001.ndjson");
-    board.does(&["pin", "import", &edited(&list, |line| line["expire_at"] = json!("2020-01-01T00:00:00Z"))]);
+    board.does(&["pin", "import", &expired(&backup)]);
     board.runs("ipfs gc");
     assert_eq!((board.read("file"), mark(board, &cid)), ("content".to_owned(), json!(null)));
     board.runs("rm file; removed --empty");
@@ -116,9 +166,11 @@ fn a_private_file_is_hidden_if_the_first_line_with_its_folder_is_lost() {
     let list = edited(&format!("{backup}/pinset-000001.ndjson"), |line| {
         line["tree"].as_array_mut().unwrap().retain(|record| record["entry"]["name"] == "diary");
     });
-    let rest = std::fs::read_to_string(&list).unwrap();
-    std::fs::write(&list, format!("{}\n{rest}", "\0".repeat(64))).unwrap();
-    board.refuses(&["pin", "import", &list], "line 1 is damaged");
+    let rest = std::fs::read(&list).unwrap();
+    for first in [&[0; 64][..], &[0xff; 64], b"{\"cid\";1}"] {
+        std::fs::write(&list, [first, b"\n", &rest].concat()).unwrap();
+        board.refuses(&["pin", "import", &list], "its folder is not in the backup");
+    }
     board.runs("public --all");
     catch_up(board, "later");
     assert_eq!(status(board, &cid), 404);
@@ -153,7 +205,7 @@ fn the_plain_pin_of_a_private_file_is_withheld_although_the_file_is_not_back() {
         board.runs("public --all");
         catch_up(board, "later");
         assert_eq!((board.names("ann").len(), status(board, &cid)), (0, 404), "{is_refused}, {is_requested}");
-        board.runs("restore --discard");
+        assert_eq!(board.does(&["restore", "--discard"]).contains(&cid), !is_refused);
         catch_up(board, "last");
         assert_eq!(status(board, &cid), 404, "discarded: {is_refused}, {is_requested}");
     }

@@ -44,7 +44,9 @@ impl PinRestore {
             // Such a claim may be all that keeps content which this run cannot bring back, and would release.
             let is_spared = (self.rules.is_selective || !line.has_content || line.lacks_entries())
                 && known.is_some_and(|known| known.is_contentless_beside(&claim));
-            if is_spared || tree.is_kept_without(&claim, &line.pin.cid, existing)? {
+            // The end of the restore gives marks only to the pins that have a claim.
+            let awaits_mark = claim.was_public && known.is_none() && line.is_marked_later();
+            if is_spared || !awaits_mark && tree.is_kept_without(&claim, &line.pin.cid, existing)? {
                 self.report.unchanged += 1;
                 accepted.push(line);
                 continue;

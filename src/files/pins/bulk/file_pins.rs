@@ -21,6 +21,18 @@ impl Importer {
         self.restore.filter(|_| is_awaited && !self.options.is_from_service)
     }
 
+    /// Takes the options of an expired plain pin off such a line, whose other claims go on. Returns whether it had expired.
+    pub(super) fn drop_expired_options(&self, pin: &mut Pin) -> bool {
+        let has_expired = check_expiry(pin).is_err();
+        if has_expired {
+            let mark = pin.private_mark().or(self.options.is_public().then_some(true));
+            (pin.name, pin.metadata) = Default::default();
+            pin.expire_at = Timestamp::ZERO;
+            pin.set_mark(mark);
+        }
+        has_expired
+    }
+
     /// Checks and allocates the pin of such a line. `None` if it needs no claim. Blocks.
     pub(super) fn claiming(
         &self,
@@ -29,21 +41,12 @@ impl Importer {
         candidates: &CandidateSet,
     ) -> Result<Option<ReadyPin>> {
         let (tree, existing) = (&self.files.tree, self.files.service.local.find(&pin.cid)?);
-        let has_expired = check_expiry(&pin).is_err();
-        if has_expired {
-            // The options were those of the plain pin, and have ended with it.
-            let mark = self.options.is_public().then_some(true).or(pin.private_mark());
-            (pin.name, pin.metadata) = Default::default();
-            pin.expire_at = Timestamp::ZERO;
-            pin.set_mark(mark);
-        }
         // A claim shows nothing, so any admin may continue it.
         if !existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))? {
             self.files.for_import_claims().check_claim(&pin.cid, pin.mark())?;
         }
         let was_public = pin.mark() == Some(true);
-        let claim =
-            RestoreClaim { was_public, needs_label: has_expired, ..RestoreClaim::without_content(restore) };
+        let claim = RestoreClaim { was_public, ..RestoreClaim::without_content(restore) };
         let is_partial = matches!(entry, ListEntry::Object { bytes, .. } if lacks_entries(bytes));
         if is_partial && tree.restore_claim(&pin.cid)?.is_some_and(|known| known.restore != restore) {
             return Ok(None);
