@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 32;
+pub const SPOKEN: u16 = 33;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -141,9 +141,12 @@ pub const REQUESTED_DEPTH: u16 = 32;
 /// and its pin is reviewed if it is finished without its CID.
 pub const DATED_UNFINISHED_FOLDERS: u16 = REQUESTED_DEPTH;
 
+/// From this version on, a CID's public mark goes to a common file rather than to an added entry in Removed.
+pub const MARKS_IN_USE: u16 = 33;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 32] = [
+const RELEASES: [((u64, u64), u16); 33] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -176,6 +179,7 @@ const RELEASES: [((u64, u64), u16); 32] = [
     ((0, 35), DEEPENED_PINS),
     ((0, 36), UNFINISHED_FOLDERS),
     ((0, 37), REQUESTED_DEPTH),
+    ((0, 38), MARKS_IN_USE),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -339,9 +343,9 @@ mod tests {
             ("0.35.0", 30),
             ("0.36.0", 31),
             ("0.37.0", 32),
-            ("0.38.0", 32),
-            ("0.99.0+git", 32),
-            ("7.0.0", 32),
+            ("0.38.0", 33),
+            ("0.99.0+git", 33),
+            ("7.0.0", 33),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -150,10 +150,17 @@ pub(crate) fn mark_added(txn: &mut Transaction, cid: &Cid, on: bool) -> ApplyRes
     let mut ids = editor.txn.added_rows(cid, usize::MAX)?;
     ids.truncate(if on { Command::MAX_BATCH } else { usize::MAX });
     let spares_restricted = on && editor.txn.checks_claims()?;
+    // A mark in Removed shares nothing, and would keep the files in use from getting one.
+    let mut spares_removed = false;
+    if on && !ids.is_empty() && editor.txn.speaks(version::MARKS_IN_USE)? {
+        for id in editor.txn.users(cid, None, Command::MAX_BATCH)? {
+            spares_removed |= editor.indexed(id)?.shows_to_everybody(cid);
+        }
+    }
     let mut has_any = false;
     for (id, _) in &ids {
         let path = editor.indexed(*id)?;
-        if spares_restricted && editor.txn.is_restricted(&path)? {
+        if spares_restricted && editor.txn.is_restricted(&path)? || spares_removed && path.area() != ROOT {
             continue;
         }
         has_any = true;

@@ -262,3 +262,15 @@ fn a_saved_mark_does_not_pass_to_a_plain_pin_that_the_backup_lacks() {
         }
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_mark_shares_the_copy_of_a_removed_file_until_that_copy_is_removed() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let cid = board.add_bytes("added", "content", &[]);
+    board.runs(&format!("cp added copy; rm added; public {cid}"));
+    becomes(true, || stranger.gets(&cid));
+    board.runs("rm copy; removed --restore added; removed --restore copy");
+    assert_withheld(board, &stranger, &cid, "both are back");
+}
