@@ -242,7 +242,7 @@ pub fn discard(client: &Client, out: &mut Output) -> Outcome {
             let count = counted(answer["discarded"].as_u64().unwrap_or(0), "unfinished restore");
             out.text(&format!("discarded {count}\n"))?;
             for cid in answer["withheld"].as_array().into_iter().flatten().filter_map(|cid| cid.as_str()) {
-                let advice = here(&format!("`pinfold public {cid}` shares it"));
+                let advice = here(format!("`pinfold public {cid}` shares it"));
                 out.text(&format!(
                     "{cid} has got a private mark, because its file may have been private: {advice}\n"
                 ))?;

@@ -1,4 +1,4 @@
-//! The lines of an export whose pins only files had or still have, and whose entries follow in another request. They get the claims of a
+//! The lines of an export whose pins only files need, and whose entries follow in another request. They get the claims of a
 //! restore instead of plain pins.
 
 use super::{allocated, ImportSummary, Importer, ReadyPin};
