@@ -20,7 +20,7 @@ const STOPPED: &str = "restore OLD, which stops";
 const STOPPED_IMPORT: &str = "pin import OLD/pinset-000001.ndjson, which stops";
 const REVIEW: &str = "the leader reviews the pins";
 /// An admin on the network sends the requests.
-const COMMANDS: [&str; 32] = [
+const COMMANDS: [&str; 34] = [
     STOPPED_IMPORT,
     STOPPED_IMPORT,
     STOPPED,
@@ -40,6 +40,8 @@ const COMMANDS: [&str; 32] = [
     "mkdir PLACE/new",
     "pin rm --no-status CID",
     "pin import OLD/pinset-000001.ndjson",
+    "pin import --public OLD/pinset-000001.ndjson",
+    "pin import --public OLD/pinset-000001.ndjson, which stops",
     "cp trip copy",
     "cp trip/in part",
     "rm PLACE",
