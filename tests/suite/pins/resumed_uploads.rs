@@ -158,6 +158,24 @@ fn an_upload_that_breaks_off_at_any_byte_ends_as_one_that_came_whole() {
     }
 }
 
+#[test]
+fn a_piece_that_comes_too_late_does_not_interrupt_the_next_one() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let (kind, body) = form(&[("file", &noise(1, 1_000))]);
+    let place = begin(peer, "name=file", &kind, body.len());
+    let mut current = half(peer, &place, 0, body.len(), &body[..100]);
+    wait_for("the first bytes", PATIENCE, || match offset(&ask(peer, "GET", &place, &[], None)) {
+        100 => Ok(()),
+        other => Err(other.to_string()),
+    });
+    assert_eq!(patch(peer, &place, 0, &body[..10]).status, 409);
+    current.write_all(&body[100..]).expect("sent");
+    let mut status = [0; 12];
+    std::io::Read::read_exact(&mut current, &mut status).expect("an answer");
+    assert_eq!(&status, b"HTTP/1.1 204");
+}
+
 /// Follows the examples in the manuals of tus-js-client and tuspy.
 #[test]
 fn clients_of_the_tus_protocol_send_the_file_itself() {

@@ -97,6 +97,10 @@ impl Upload {
         announced: u64,
         mut piece: impl Stream<Item = Result<Bytes>> + Unpin,
     ) -> Result<ChunkOutcome> {
+        // The offset only grows. A late request from a dropped connection must not interrupt its successor.
+        if from < self.offset() {
+            return Ok(ChunkOutcome::Elsewhere);
+        }
         let (turn, interrupted) = async_channel::bounded(1);
         drop(self.turn.lock().replace(turn));
         let mut import = self.import.lock().await;
