@@ -1746,7 +1746,7 @@ complete -c pinfold -n "__pinfold_at 'restore'" -l accounts -d 'restore users, t
 complete -c pinfold -n "__pinfold_at 'restore'" -l dry-run -d 'list what would change, and change nothing'
 complete -c pinfold -n "__pinfold_at 'restore'" -l no-accounts -d 'restore only files and pins'
 complete -c pinfold -n "__pinfold_at 'restore'" -l only -x -a '(__pinfold_paths)' -d 'restore nothing but this file or folder'
-complete -c pinfold -n "__pinfold_at 'restore'" -l discard -d 'give up what interrupted restores and imports have not put in place; takes no FOLDER'
+complete -c pinfold -n "__pinfold_at 'restore'" -l discard -d 'give up what interrupted restores and imports have not put in place, and mark the pins of their private files as private; takes no FOLDER'
 complete -c pinfold -n "__pinfold_at 'restore'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'restore'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'restore'" -l https -s s -d 'use HTTPS'

@@ -9,7 +9,7 @@ use pinfold_base::text::counted;
 use pinfold_base::Result;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
-use pinfold_state::tree::{unfinished_folders, NodePath, RestoreLookup as _, StoredCid, ROOT};
+use pinfold_state::tree::{publicity, NodePath, RestoreLookup as _, StoredCid};
 use pinfold_state::{Pin, PinReader};
 
 /// How many marks are committed concurrently.
@@ -37,11 +37,7 @@ impl Files {
         // A plain pin would get the mark, and keep it when the files have gone.
         let is_unmarked = |pin: Pin| pin.only_requested && pin.mark().is_none();
         for cid in pins {
-            let is_common = |path: NodePath| {
-                Ok(path.shows_to_everybody(&cid)
-                    && !mirroring.covers(&path)
-                    && !unfinished_folders::contains(tree, &path.node)?)
-            };
+            let is_common = |path: NodePath| publicity::is_whole_and_common(&path, &cid, tree, &mirroring);
             if self.service.local.find(&cid)?.is_some_and(is_unmarked) && tree.any_user(&cid, is_common)? {
                 marked.push(cid);
             }
@@ -59,7 +55,7 @@ impl Files {
             let mut hidden = Vec::new();
             for pin in &PinReader::new(files.tree.0.clone()) {
                 let pin = pin?;
-                hidden.extend(files.depends_on_hiding(&pin)?.then_some(pin.cid));
+                hidden.extend(publicity::depends_on_hiding(&pin, &files.tree)?.then_some(pin.cid));
             }
             Ok(hidden)
         })
@@ -75,14 +71,6 @@ impl Files {
                 .await;
         }
         self.mark_all(pins, false).await
-    }
-
-    /// Whether a pin would be shared if no restore hid its content as that of a private file.
-    fn depends_on_hiding(&self, pin: &Pin) -> Result<bool> {
-        Ok(pin.has_open_claim()
-            && pin.mark().is_none()
-            && self.tree.is_hidden_by_restore(&pin.cid)?
-            && !self.tree.any_user(&pin.cid, |path| Ok(path.area() == ROOT))?)
     }
 
     async fn mark_all(&self, pins: Vec<Cid>, public: bool) -> Result<()> {
@@ -103,7 +91,7 @@ impl TreeMerge {
         let mut exposed = Vec::new();
         for cid in &self.queue.failed_pins {
             let Some(pin) = self.files.service.local.find(cid)? else { continue };
-            exposed.extend(self.files.depends_on_hiding(&pin)?.then_some(*cid));
+            exposed.extend(publicity::depends_on_hiding(&pin, &self.files.tree)?.then_some(*cid));
         }
         self.files.withhold(exposed).await
     }

@@ -11,7 +11,7 @@ use pinfold_base::{runtime, Error, Result};
 use pinfold_state::roster::Token;
 use pinfold_state::tree::{
     deleted_files, unfinished_folders, EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim, RestoreId,
-    RestoreLookup as _, RestoreStep, StoredCid, Tree, MAX_HIDDEN,
+    RestoreLookup as _, RestoreStep, StoredCid, Tree, UnfinishedRestore, MAX_HIDDEN,
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,11 @@ pub fn mark_id(cid: &Cid) -> u64 {
 /// What [`RestoreStep::NoteShared`] calls a token.
 pub fn token_id(token: &Token) -> u64 {
     derived_id("token", &format!("{}/{}", token.name, token.created))
+}
+
+/// What it calls a run that has lost its last claim to another restore. Running it again gives it a new time.
+fn superseded_id(id: RestoreId, restore: &UnfinishedRestore) -> u64 {
+    derived_id("superseded", &format!("{id}/{}", restore.renewed))
 }
 
 /// The next claims of restores, each with whether entries may need only parts of its pin. Blocks.
@@ -96,21 +101,22 @@ impl Files {
         Files { is_restoring: true, ..self.clone() }
     }
 
-    /// Ends a restore if it has no claim, and no pin needs to stay hidden. It expires otherwise, so a failure is only logged.
+    /// Ends a failed import that has no claim. It expires otherwise, so a failure is only logged.
     #[boxed]
     pub async fn forget_empty_restore(&self, id: RestoreId) {
-        let ending = async {
-            self.principal.check_admin("end a restore")?;
-            let is_empty =
-                self.tree.restores()?.iter().any(|(known, restore)| *known == id && restore.pins == 0);
-            if is_empty && self.hidden_pins().await?.is_empty() {
-                self.commit(vec![Op::Restore(RestoreStep::End(id))]).await?;
-            }
-            Ok::<_, Error>(())
-        };
-        if let Err(error) = ending.await {
+        if let Err(error) = self.end_if_empty(id).await {
             log::debug!(target: "cluster", "a failed import stays listed as unfinished: {error}");
         }
+    }
+
+    /// Ends a restore if it has no claim, and no pin needs to stay hidden.
+    async fn end_if_empty(&self, id: RestoreId) -> Result<()> {
+        self.principal.check_admin("end a restore")?;
+        let is_empty = self.tree.restores()?.iter().any(|(known, restore)| *known == id && restore.pins == 0);
+        if is_empty && self.hidden_pins().await?.is_empty() {
+            self.commit(vec![Op::Restore(RestoreStep::End(id))]).await?;
+        }
+        Ok(())
     }
 
     /// Hides the content that was private in the backup, or whose folder is private by now.
@@ -166,8 +172,24 @@ impl Files {
             }
             refusals.extend(self.commit_each(batch.take(), sizes).await?);
         }
-        self.commit(superseded.into_iter().map(|id| Op::Restore(RestoreStep::End(id))).collect()).await?;
+        for id in superseded {
+            self.end_if_empty(id).await?;
+            // It still withholds pins, whose files this run may bring back.
+            let left =
+                self.tree.restores()?.into_iter().find(|(known, restore)| *known == id && restore.pins == 0);
+            self.settle_sharing(left.map(|(id, restore)| superseded_id(id, &restore))).await?;
+        }
         Ok(refusals)
+    }
+
+    /// Ends the runs that have lost their last claim, if the files of the pins that they withheld are back.
+    async fn end_superseded(&self) -> Result<()> {
+        for (id, restore) in self.tree.restores()? {
+            if self.tree.was_shared_again(superseded_id(id, &restore))? {
+                self.end_if_empty(id).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Ends a restore, and calls `freed` with each pin that goes with it. If it `is_complete`, the other pins
@@ -246,7 +268,8 @@ impl Files {
             }
         }
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
-        self.commit(batch.take()).await
+        self.commit(batch.take()).await?;
+        self.end_superseded().await
     }
 
     /// The pins that wait for entries without a restore's claim, and since when. A restore takes none on a pin that other

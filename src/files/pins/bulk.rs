@@ -45,7 +45,7 @@ use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::transfer::interim_time;
-use pinfold_state::tree::{Lookup as _, RestoreClaim, RestoreId, RestoreLookup as _};
+use pinfold_state::tree::{RestoreClaim, RestoreId, RestoreLookup as _};
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -87,7 +87,8 @@ pub struct ImportSummary {
     pub refused: u64,
     /// The first [`MAX_REPORTED`] rejected lines.
     pub errors: Vec<RefusedLine>,
-    /// The first [`MAX_REPORTED`] lines that were skipped without an error but may have been meant as pins.
+    /// The first [`MAX_REPORTED`] lines that were skipped without an error but may have been meant as pins, or whose
+    /// pins have got a private mark.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<LineNote>,
 }
@@ -448,9 +449,11 @@ impl FileService {
             if is_for_files {
                 pin.timestamp = interim_time(pin.timestamp.secs);
             }
-            // This cluster has pruned the folder, so its entries get other pins. This one has files that are gone or private.
-            if is_for_files && new && !options.is_public() && files.tree.bundle(&cid)?.pin.0 != cid {
+            if new && importer.needs_private_mark(entry, &cid, is_for_files)? {
                 pin.set_mark(Some(false));
+                let text =
+                    format!("{cid} gets a private mark, because it has files that were private or removed");
+                checked.summary.notes.push(LineNote { line, text });
             }
             let listed =
                 existing.as_ref().filter(|old| !options.spares_entries && files.is_listed_entry(old));

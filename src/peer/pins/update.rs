@@ -4,13 +4,13 @@ use super::amend::{keep_alive, PROVISIONAL_KEY};
 use super::options::PinOptions;
 use super::parts::PART_OF_KEY;
 use super::{check_expiry, PinService, NOT_PINNED};
-use crate::network::policy::has_public_claim;
 use crate::timers::Timers;
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PinType, FOLLOW_KEY};
+use pinfold_state::tree::publicity::has_public_claim;
 use pinfold_state::tree::{direct_pins, Tree, Viewer, ROOT};
 use pinfold_state::{ClaimShares, Pin};
 

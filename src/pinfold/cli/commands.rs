@@ -886,7 +886,9 @@ commands! {
                  table (CSV), JSON, or what `state export`, `pin ls` and `ipfs pin ls` print. Flags apply where the list \
                  gives no value. Existing pins change only in what the flags name, but they get a name if they have none, \
                  and lose an expiry that neither the list nor --expire-in sets. Lines that are not pins are reported, and \
-                 the others are pinned. --dry-run only shows what would be pinned. --from takes the list from a pinning \
+                 the others are pinned. An export in a FILE also brings its files and folders back, without their content; \
+                 if that stops, run it again within a week, or end it with `restore --discard`. From standard input, an \
+                 export gives only plain pins, which all users see. --dry-run only shows what would be pinned. --from takes the list from a pinning \
                  service instead, waits for the content, and reports what could not be fetched; ask a public board. The \
                  service's token is read from $PINFOLD_SERVICE_TOKEN or standard input. --from-kubo copies the pins, \
                  files and IPNS keys of a running Kubo, and says whether its repository can go. If that API needs a \
@@ -1118,7 +1120,7 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &[], "list what would change, and change nothing"),
         no_accounts: bool = Flag::switch("no-accounts", &[], "restore only files and pins"),
         only: Option<String> = Flag::value("only", &[], "PATH", "restore nothing but this file or folder"),
-        discard: bool = Flag::switch("discard", &[], "give up what interrupted restores and imports have not put in place; takes no FOLDER"),
+        discard: bool = Flag::switch("discard", &[], "give up what interrupted restores and imports have not put in place, and mark the pins of their private files as private; takes no FOLDER"),
         [from: Option<String>]
     }
 

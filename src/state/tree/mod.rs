@@ -21,6 +21,7 @@
 //! | `preview` | how previews count towards a quota |
 //! | `restore` | the claims of restores |
 //! | `unfinished_folders` | folders that have their saved CIDs before their entries |
+//! | `publicity` | whether a pin is public |
 //! | `marks` | what removals and moves do to public marks |
 //! | `private_successors` | how private marks and restrictions outlast a replacement |
 //! | `mirrors` | sources and mirrors |
@@ -67,6 +68,7 @@ mod model;
 mod moves;
 mod preview;
 mod private_successors;
+pub mod publicity;
 mod read;
 mod readers;
 mod release;
@@ -103,8 +105,8 @@ pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
 pub use readers::{is_common, narrowed, opens_wider, returning_access};
 pub use restore::{
-    content_fingerprint, RestoreClaim, RestoreId, RestoreLookup, RestoreStep, UnfinishedRestore,
-    FIRST_IMPORT_ID, MAX_HIDDEN,
+    content_fingerprint, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup, RestoreStep,
+    UnfinishedRestore, FIRST_IMPORT_ID, MAX_HIDDEN,
 };
 pub use retention::{Remnant, Retention};
 pub use rows::LeaderNote;

@@ -40,7 +40,7 @@ pub enum RestoreStep {
     /// Forgets a restore that has no claims left.
     End(RestoreId),
     /// Notes that a link, token or public mark has come back or was ended, so that no restore brings it back later.
-    /// Links and entries go by their ids, and pins and tokens by a hash.
+    /// Links and entries go by their ids, and pins and tokens by a hash. So does a run that another has superseded.
     NoteShared(EntryId),
     /// Hides the content with these [fingerprints](content_fingerprint) until no restore is unfinished. Blocks
     /// arrive before their claim, and the files inside a claimed folder have no pins.
@@ -65,6 +65,36 @@ impl RestoreClaim {
     /// Whether another restore than that of `wanted` has taken it, and has brought no content.
     pub fn is_contentless_beside(&self, wanted: &RestoreClaim) -> bool {
         self.restore != wanted.restore && self.bytes == 0
+    }
+}
+
+/// What a restore or an import will do with a saved pin.
+#[derive(Clone, Copy)]
+pub struct PlannedClaim {
+    pub claim: RestoreClaim,
+    /// Whether the run may lack some of the pin's entries, and would release their content.
+    pub is_partial: bool,
+    /// Whether a pin that exists here is to get the claim's public mark too.
+    pub marks_existing: bool,
+}
+
+impl PlannedClaim {
+    /// Whether the claim has to be taken, given the pin's record and its `known` claim.
+    pub fn is_needed(
+        &self,
+        pin: Option<&Pin>,
+        known: Option<RestoreClaim>,
+        tree: &impl Lookup,
+    ) -> Result<bool> {
+        let wanted = &self.claim;
+        Ok(match (known, pin) {
+            (Some(known), _) if known.restore == wanted.restore => true,
+            (Some(known), _) => known.bytes <= wanted.bytes && !(self.is_partial && known.bytes == 0),
+            (None, None) => true,
+            // The end of a restore gives marks only to the pins that have a claim.
+            (None, Some(pin)) if self.marks_existing && wanted.was_public && pin.mark().is_none() => true,
+            (None, Some(pin)) => pin.mode != PinMode::Recursive || !tree.needs(&pin.cid)?,
+        })
     }
 }
 
@@ -131,14 +161,6 @@ pub trait RestoreLookup: Lookup {
     /// Whether nothing but a restore keeps a pin.
     fn is_only_restored(&self, pin: &Pin) -> Result<bool> {
         Ok(pin.is_only_filed() && self.restore_claim(&pin.cid)?.is_some() && !self.needs(&pin.cid)?)
-    }
-
-    /// Whether a CID stays without the claim `wanted`: entries keep all of it, or another restore has brought more of it.
-    fn is_kept_without(&self, wanted: &RestoreClaim, cid: &Cid, pin: Option<&Pin>) -> Result<bool> {
-        match self.restore_claim(cid)? {
-            Some(known) => Ok(known.restore != wanted.restore && known.bytes > wanted.bytes),
-            None => Ok(pin.is_some_and(|pin| pin.mode == PinMode::Recursive) && self.needs(cid)?),
-        }
     }
 
     /// Whether unfinished restores hide any content.

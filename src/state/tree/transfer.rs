@@ -5,15 +5,15 @@
 //! run out first, the last one is repeated.
 
 use super::{
-    deleted_files, direct_pins, unfinished_folders, Claim, DormantSettings, Entry, EntryId, EntrySetting,
-    EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree, Viewer,
-    LINKED, REMOVED, ROOT,
+    deleted_files, direct_pins, publicity, unfinished_folders, Claim, DormantSettings, Entry, EntryId,
+    EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid,
+    Tree, Viewer, LINKED, REMOVED, ROOT,
 };
 use crate::{Pin, PinMode, PinReader};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::{json, PinJson};
+use pinfold_base::types::{json, PinJson, PublicScope};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, Read as _};
 
@@ -22,6 +22,8 @@ const LINE: usize = 64 << 10;
 const FIELD: &[u8] = b",\"tree\":[";
 /// No line of an export is longer.
 const MAX_LINE: u64 = 4 << 20;
+/// The field that [`was_withheld`] reads.
+pub const WITHHELD: &str = "withheld";
 /// How `pin import` begins the line of a pin whose entries will follow.
 pub const AWAITS_ENTRIES: &[u8] = br#"{"awaits_entries":true,"#;
 
@@ -191,6 +193,9 @@ struct ExportedPin {
     /// An unfinished restore or import may still bring entries that need it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_entries: bool,
+    /// Only its entries keep it from being shared on `--all`, so without them it needs a private mark.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    withheld: bool,
 }
 
 /// A pin as a line of an export. An added entry brings its own expiry.
@@ -210,6 +215,7 @@ fn exported(pin: &Pin) -> ExportedPin {
         only_linked: false,
         was_direct: false,
         lacks_entries: false,
+        withheld: false,
     }
 }
 
@@ -384,9 +390,12 @@ impl Tree {
     pub fn export(&self, viewer: Viewer) -> impl Iterator<Item = Result<Vec<u8>>> + Send {
         let (tree, mut records) = (self.clone(), self.records(viewer.clone()).peekable());
         let shown = move |pin: Result<Pin>| {
-            pin.and_then(|pin| {
-                let is_shown = tree.shows(&pin, &viewer)? && !tree.is_spare(&pin)?;
-                is_shown.then(|| direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?)).transpose()
+            pin.and_then(|mut pin| {
+                if !tree.shows(&pin, &viewer)? || tree.is_spare(&pin)? {
+                    return Ok(None);
+                }
+                pin.set_mark(publicity::mark_in_force(&pin, &tree)?);
+                direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?).map(Some)
             })
             .transpose()
         };
@@ -403,7 +412,10 @@ impl Tree {
             // The line lacks replaced requests.
             let was_direct = *was_direct && !exported.pin.requests.is_empty();
             let lacks_entries = has_restores && tree.restore_claim(&pin.cid)?.is_some();
-            let mut line = json::to_vec(&ExportedPin { only_linked, was_direct, lacks_entries, ..exported })?;
+            let withheld =
+                pin.mark() != Some(false) && publicity::is_public(pin, PublicScope::All, &tree) != Ok(true);
+            let mut line =
+                json::to_vec(&ExportedPin { only_linked, was_direct, lacks_entries, withheld, ..exported })?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
                 let (start, mut gap) = (line.len(), FIELD);
@@ -460,6 +472,16 @@ pub fn is_only_linked(object: &[u8]) -> bool {
 /// Whether a restore had a claim on this pin of an export. The export cannot finish that restore, and must leave it the claim.
 pub fn lacks_entries(object: &[u8]) -> bool {
     memchr::memmem::find(object, br#""lacks_entries":true"#).is_some()
+}
+
+/// Whether this pin of an export has content that was private or in Removed.
+pub fn was_withheld(object: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Line {
+        withheld: bool,
+    }
+    memchr::memmem::find(object, WITHHELD.as_bytes()).is_some()
+        && serde_json::from_slice(object).is_ok_and(|Line { withheld }| withheld)
 }
 
 /// The records in one pin of an export.

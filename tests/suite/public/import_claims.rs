@@ -227,3 +227,59 @@ fn a_restore_marks_a_file_whose_claim_it_leaves_to_an_import() {
     board.runs(&format!("quota docs 1MB; restore --accounts {backup}"));
     becomes(true, || stranger.gets(&cid));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_import_that_has_lost_its_last_claim_goes_on_hiding_a_plain_pin() {
+    let mut cluster = home(&json!({}));
+    cluster.peers[0].split_batches();
+    let (board, [older, newer]) =
+        (&cluster.peers[0], ["older", "newer"].map(|name| cluster.local(name, &[])));
+    board.add_user("ann", &[]);
+    board.put("file", "common");
+    board.runs(&format!("backup {older}"));
+    let cid = board.put("ann/diary", "private");
+    board.runs(&format!("pin add {cid}; backup {newer}; pin rm {cid}; rm file ann/diary; removed --empty"));
+    becomes(true, || board.pinned_cids().is_empty());
+    let list = format!("{newer}/pinset-000001.ndjson");
+    for commits in (1..).take_while(|_| board.pinned_cids().is_empty()) {
+        board.stopping_after(commits, || board.refuses(&["pin", "import", &list], "PINFOLD_TEST_COMMITS"));
+    }
+    assert!(overview(board).contains("an unfinished restore keeps 1 pin"));
+    board.runs(&format!("pin import {older}/pinset-000001.ndjson; public --all"));
+    catch_up(board, "later");
+    assert_eq!((board.names("ann").len(), status(board, &cid)), (0, 404));
+    let meanwhile = cluster.local("meanwhile", &[]);
+    board.runs(&format!("backup {meanwhile}; restore {newer}"));
+    assert_is_finished(board);
+
+    let other = Cluster::of(1);
+    other.peers[0].ctl(&["restore", &meanwhile]);
+    assert_eq!(mark(&other.peers[0], &cid), "false");
+    board.ctl(&["restore", &meanwhile]);
+    assert_eq!(mark(board, &cid), json!(null));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn only_a_public_import_marks_a_file_whose_content_has_a_pin_here() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let cid = board.put("file", "content");
+    let removed = board.put("removed", "other");
+    board.runs(&format!("public {cid}; rm removed; backup {backup}"));
+    for flag in ["", " --public"] {
+        let (cluster, stranger) = public_board("--marked");
+        let board = &cluster.peers[0];
+        board.put("ann/copy", "content");
+        board.put("unlisted", "other");
+        board.runs(&format!("pin import {backup}/pinset-000001.ndjson{flag}"));
+        if flag.is_empty() {
+            assert_withheld(board, &stranger, &cid, "a saved mark");
+        } else {
+            becomes(true, || stranger.gets(&cid));
+        }
+        assert_withheld(board, &stranger, &removed, "a file that is not in the list");
+        assert_is_finished(board);
+    }
+}

@@ -4,7 +4,7 @@ use super::{PendingLine, PinRestore};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::boxed;
 use pinfold_base::{Error, Result};
-use pinfold_state::tree::{RestoreClaim, RestoreLookup as _};
+use pinfold_state::tree::{PlannedClaim, RestoreClaim, RestoreLookup as _};
 use pinfold_state::Pin;
 use std::time::Duration;
 
@@ -41,12 +41,9 @@ impl PinRestore {
                 was_public: line.is_public && line.may_mark,
             };
             let known = tree.restore_claim(&line.pin.cid)?;
-            // Such a claim may be all that keeps content which this run cannot bring back, and would release.
-            let is_spared = (self.rules.is_selective || !line.has_content || line.lacks_entries())
-                && known.is_some_and(|known| known.is_contentless_beside(&claim));
-            // The end of the restore gives marks only to the pins that have a claim.
-            let awaits_mark = claim.was_public && known.is_none() && line.is_marked_later();
-            if is_spared || !awaits_mark && tree.is_kept_without(&claim, &line.pin.cid, existing)? {
+            let is_partial = self.rules.is_selective || !line.has_content || line.lacks_entries();
+            let planned = PlannedClaim { claim, is_partial, marks_existing: line.is_for_files };
+            if !planned.is_needed(existing, known, &tree)? {
                 self.report.unchanged += 1;
                 accepted.push(line);
                 continue;

@@ -10,7 +10,7 @@ use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_state::tree::transfer::lacks_entries;
+use pinfold_state::tree::transfer::{lacks_entries, was_withheld, WITHHELD};
 use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
 use pinfold_state::{transfer, Pin, PinMode};
 use serde::Deserialize;
@@ -33,6 +33,8 @@ pub(super) struct PendingLine {
     pub is_for_files: bool,
     /// Whether it gets its public mark back.
     pub may_mark: bool,
+    /// Whether the backup lacks the private files that withheld it.
+    pub needs_private_mark: bool,
     /// Whether `pin` has the holders that were chosen here.
     pub is_placed: bool,
     /// Whether too few boards have room for it.
@@ -107,6 +109,7 @@ impl PendingLine {
             serde_json::from_slice(&self.text)
         };
         let mut json = json.ok().filter(Value::is_object).ok_or_else(not_a_pin)?;
+        json[WITHHELD] = self.needs_private_mark.into();
         if let Some(Value::Object(metadata)) = json.get_mut("metadata") {
             metadata.remove(PART_OF_KEY);
         }
@@ -192,6 +195,13 @@ impl PinRestore {
         let awaits_requests = json.only_requested && self.rules.requests && !pin.requests.is_empty();
         let is_interim =
             is_restored || existing.as_ref().is_some_and(|old| old.metadata.contains_key(PROVISIONAL_KEY));
+        // The restore hides the private files that it has. The mark of a replaced pin could pass to its successor.
+        let needs_private_mark = was_withheld(text)
+            && !is_for_files
+            && replaced_by.is_none()
+            && self.rules.restore.is_some()
+            && !self.rules.provisional
+            && !tree.is_hidden_by_restore(&pin.cid)?;
         Ok(PendingLine {
             index,
             text: Bytes::copy_from_slice(text),
@@ -203,6 +213,7 @@ impl PinRestore {
             is_interim,
             is_for_files,
             may_mark,
+            needs_private_mark,
             is_placed: false,
             is_short: false,
             stored,

@@ -1,16 +1,17 @@
-//! The lines of an export whose pins only files need, and whose entries follow in another request. They get the claims of a
-//! restore instead of plain pins.
+//! The lines of an export whose pins files need. If their entries follow in another request, they get the claims of a restore
+//! instead of plain pins.
 
 use super::{allocated, ImportSummary, Importer, ReadyPin};
 use crate::Files;
+use cid::Cid;
 use pinfold_allocator::CandidateSet;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::Result;
 use pinfold_peer::pins::check_expiry;
-use pinfold_state::tree::transfer::{lacks_entries, AWAITS_ENTRIES};
-use pinfold_state::tree::{RestoreClaim, RestoreId, RestoreLookup as _};
+use pinfold_state::tree::transfer::{lacks_entries, was_withheld, AWAITS_ENTRIES};
+use pinfold_state::tree::{Lookup as _, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup as _};
 use pinfold_state::Pin;
 
 impl Importer {
@@ -19,6 +20,22 @@ impl Importer {
         let is_awaited =
             matches!(entry, ListEntry::Object { bytes, .. } if bytes.starts_with(AWAITS_ENTRIES));
         self.restore.filter(|_| is_awaited && !self.options.is_from_service)
+    }
+
+    /// Whether the new plain pin of a line would share files that were private or in Removed. Blocks.
+    pub(super) fn needs_private_mark(
+        &self,
+        entry: &ListEntry,
+        cid: &Cid,
+        is_for_files: bool,
+    ) -> Result<bool> {
+        let is_withheld = matches!(entry, ListEntry::Object { bytes, .. } if was_withheld(bytes));
+        if !is_for_files {
+            // If its entries follow, the import hides the pin until they are back.
+            return Ok(is_withheld && self.claimant(entry).is_none() && !self.options.is_public());
+        }
+        // If this cluster has pruned the folder, its entries get other pins, and this one has files that are gone or private.
+        Ok(is_withheld || !self.options.is_public() && self.files.tree.bundle(cid)?.pin.0 != *cid)
     }
 
     /// Takes the options of an expired plain pin off such a line, whose other claims go on. Returns whether it had expired.
@@ -47,12 +64,17 @@ impl Importer {
         }
         let was_public = pin.mark() == Some(true);
         let claim = RestoreClaim { was_public, ..RestoreClaim::without_content(restore) };
-        let is_partial = matches!(entry, ListEntry::Object { bytes, .. } if lacks_entries(bytes));
-        if is_partial && tree.restore_claim(&pin.cid)?.is_some_and(|known| known.restore != restore) {
+        let planned = PlannedClaim {
+            claim,
+            is_partial: matches!(entry, ListEntry::Object { bytes, .. } if lacks_entries(bytes)),
+            // A saved mark may have ended since. A common file that is here already may be none of the list's.
+            marks_existing: self.options.is_public()
+                && !tree.any_user(&pin.cid, |path| Ok(path.shows_to_everybody(&pin.cid)))?,
+        };
+        if !planned.is_needed(existing.as_ref(), tree.restore_claim(&pin.cid)?, tree)? {
             return Ok(None);
         }
         match &existing {
-            Some(old) if tree.is_kept_without(&claim, &pin.cid, Some(old))? => return Ok(None),
             Some(old) => pin.allocations.clone_from(&old.allocations),
             None => {
                 let named = std::mem::take(&mut pin.allocations);

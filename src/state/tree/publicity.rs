@@ -1,0 +1,143 @@
+//! Whether a pin is public, by its marks and by the entries that need it. All calls block.
+
+use super::mirrors::{MirrorLookup as _, Mirroring};
+use super::{
+    deleted_files, direct_pins, unfinished_folders, Lookup as _, NodePath, RestoreLookup as _, StoredCid,
+    Tree, Viewer, LINKED, ROOT,
+};
+use crate::roster::Roster;
+use crate::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader};
+use cid::Cid;
+use pinfold_base::error::Result;
+use pinfold_base::types::PublicScope;
+
+/// Whether a board with this scope shares a pin.
+pub fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> Result<bool> {
+    if scope == PublicScope::Off {
+        return Ok(false);
+    }
+    match mark_in_force(pin, tree)? {
+        Some(is_public) => Ok(is_public),
+        None => Ok(scope == PublicScope::All && is_shared_with_all(pin, tree)?),
+    }
+}
+
+/// A record goes on showing a public mark that has ended in Removed or in a restricted folder, also in place of the private mark
+/// of another claim.
+pub(super) fn mark_in_force(pin: &Pin, tree: &Tree) -> Result<Option<bool>> {
+    if pin.mark() != Some(true) || has_public_claim(pin, tree)? {
+        return Ok(pin.mark());
+    }
+    let ClaimShares { pin: plain, requests, files } = ClaimShares::of(tree, pin)?;
+    let shared = [plain, requests, files].into_iter().flatten().map(|share| share.public);
+    let mut marks = shared.chain(pin.requests.iter().map(|request| mark_in(&request.metadata)));
+    Ok(marks.any(|mark| mark == Some(false)).then_some(false))
+}
+
+/// Whether a pin would be shared if no restore hid its content as that of a private file.
+pub fn depends_on_hiding(pin: &Pin, tree: &Tree) -> Result<bool> {
+    Ok(pin.has_open_claim()
+        && tree.is_hidden_by_restore(&pin.cid)?
+        && mark_in_force(pin, tree)?.is_none()
+        && !tree.any_user(&pin.cid, |path| Ok(path.area() == ROOT))?)
+}
+
+/// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed, or that a restore hides.
+/// Mirrors have no say.
+fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
+    let mirroring = tree.mirroring()?;
+    let has_private = tree.any_user(&pin.cid, |node_path| {
+        if mirroring.covers(&node_path) {
+            return Ok(false);
+        }
+        let is_in_use = node_path.area() == ROOT || is_in_open_link(&node_path, tree)?;
+        is_used |= is_in_use;
+        is_used_whole |= is_in_use
+            && node_path.node.cid() == Some(pin.cid)
+            && !unfinished_folders::contains(tree, &node_path.node)?;
+        if node_path.remnant().is_some() {
+            return Ok(false);
+        }
+        has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
+        Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref())
+            || is_private_preview(pin, &node_path, tree)?)
+    })? || tree.is_hidden_by_restore(&pin.cid)?;
+    if !has_private && pin.has_open_claim_in(tree)? && !direct_pins::depends_on_files(tree, &pin.cid)? {
+        return Ok(true);
+    }
+    let is_shared = if has_private {
+        is_whole_in_common_folder(pin, tree, &mirroring)?
+    } else {
+        is_used_whole || is_used && !has_removed && !deleted_files::may_be_in(tree, &pin.cid)?
+    };
+    // A folder that is being restored has its CID before it is known which of its files come back.
+    Ok(is_shared && !deleted_files::may_be_missing_anywhere(tree, &pin.cid)?)
+}
+
+/// A link that has ended with its user is discarded only later, and a restore can bring one back without its token.
+fn is_in_open_link(path: &NodePath, tree: &Tree) -> Result<bool> {
+    let Some(link) = path.top().filter(|link| path.area() == LINKED && link.expires != Some(0)) else {
+        return Ok(false);
+    };
+    let Some(secret) = link.terms.link.as_ref().and_then(|terms| terms.author.token) else { return Ok(true) };
+    Ok(Roster::decode(Roster::row(&*tree.0)?.as_deref())?.has_token(&secret))
+}
+
+/// Whether a pin is the preview of a file that has a private mark.
+fn is_private_preview(pin: &Pin, file: &NodePath, tree: &Tree) -> Result<bool> {
+    let Some(keeper) = file.node.keeper.filter(|_| file.node.preview == Some(StoredCid(pin.cid))) else {
+        return Ok(false);
+    };
+    let own = PinReader::new(tree.0.clone()).get(&tree.bundle(&keeper.0)?.pin.0)?;
+    Ok(own.is_some_and(|own| own.mark() == Some(false)))
+}
+
+/// Whether everybody may read all of a pin, whoever keeps a private copy of it. Only its added entries and its
+/// first others are looked at, since a private folder's pin may have a million.
+fn is_whole_in_common_folder(pin: &Pin, tree: &Tree, mirroring: &Mirroring) -> Result<bool> {
+    let added = tree.added_index(&pin.cid)?.into_iter().map(|(id, _)| id);
+    for id in added.chain(tree.users(&pin.cid, None, Command::MAX_BATCH)?) {
+        if tree
+            .path_to(id)?
+            .map_or(Ok(false), |path| is_whole_and_common(&path, &pin.cid, tree, mirroring))?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether an entry has all of this content, in a common folder that is no mirror.
+pub fn is_whole_and_common(path: &NodePath, cid: &Cid, tree: &Tree, mirroring: &Mirroring) -> Result<bool> {
+    Ok(path.shows_to_everybody(cid)
+        && !mirroring.covers(path)
+        && !unfinished_folders::contains(tree, &path.node)?)
+}
+
+/// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary
+/// file.
+pub fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let shares = ClaimShares::of(tree, pin)?;
+    let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
+    let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
+    if is_marked(shares.pin) || is_marked(shares.requests) || is_requested {
+        return Ok(true);
+    }
+    // An unfinished folder's CID may list files that are private by now.
+    if unfinished_folders::any_in(tree, &pin.cid)?
+        && !is_whole_in_common_folder(pin, tree, &tree.mirroring()?)?
+    {
+        return Ok(false);
+    }
+    if is_marked(shares.files)
+        && tree.any_user(&pin.cid, |node_path| {
+            Ok(node_path.area() == ROOT && node_path.node.cid() == Some(pin.cid))
+        })?
+    {
+        return Ok(true);
+    }
+    tree.any_added(&pin.cid, |node_path, added| {
+        Ok(node_path.area() == ROOT && node_path.access().is_none() && mark_in(&added.metadata) == Some(true))
+    })
+}

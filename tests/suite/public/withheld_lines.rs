@@ -1,0 +1,135 @@
+//! What the lines of an export share when they come back without their entries, or beside them as plain pins.
+
+use super::direct_folders::request;
+use super::ended_marks::{assert_withheld, mark, public_board};
+use super::gateway::home;
+use super::half_imported::edited;
+use super::restoring::{catch_up, status};
+use crate::support::cluster::{ok, run, Cluster};
+use crate::support::files::becomes;
+use crate::support::logins::PASSWORD;
+use serde_json::{json, Value};
+
+const COMMON: [&str; 2] = ["common", "copied"];
+const WITHHELD: [&str; 5] = ["ann/private", "ann/pinned", "ann/requested", "ann/marked", "removed"];
+
+/// A cluster with those files, its backup, and their CIDs.
+fn saved() -> (Cluster, String, [String; 2], [String; 5]) {
+    let cluster = Cluster::of(1);
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    let common = COMMON.map(|name| board.put(name, name));
+    let withheld = WITHHELD.map(|path| board.put(path.trim_start_matches("ann/"), path));
+    let [_, pinned, requested, marked, _] = &withheld;
+    request(board, requested);
+    board.runs(&format!("pin add {pinned}; public {marked}; cp copied ann; rm removed"));
+    board.runs(&format!("mv private pinned requested marked ann; backup --content {backup}"));
+    (cluster, backup, common, withheld)
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_plain_pins_of_private_and_removed_files_are_not_shared() {
+    let (_source, backup, common, withheld) = saved();
+    let list = format!("{backup}/pinset-000001.ndjson");
+    let without_entries = edited(&list, |line| {
+        if let Some(records) = line.get_mut("tree").and_then(Value::as_array_mut) {
+            records.retain(|record| record["entry"]["name"] == "common");
+        }
+    });
+    for file in [None, Some(&without_entries)] {
+        let cluster = home(&json!({}));
+        let board = &cluster.peers[0];
+        for path in COMMON.iter().chain(&WITHHELD) {
+            board.add_bytes("file", path, &["--no-pin"]);
+        }
+        let report = match file {
+            Some(file) => board.does(&["pin", "import", file]),
+            None => ok(board.fed(&["pin", "import", "-"], &std::fs::read(&list).unwrap())),
+        };
+        assert!(report.contains(&format!("{} gets a private mark", withheld[0])), "{report}");
+        board.runs("public --all");
+        catch_up(board, "later");
+        assert_eq!(common.each_ref().map(|cid| status(board, cid)), [200; 2], "{file:?}");
+        assert_eq!(withheld.each_ref().map(|cid| status(board, cid)), [404; 5], "{file:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn pins_get_no_private_mark_if_their_files_come_back() {
+    let (_source, backup, _, withheld) = saved();
+    for command in [format!("restore {backup}"), format!("pin import {backup}/pinset-000001.ndjson")] {
+        let cluster = Cluster::of(1);
+        cluster.peers[0].runs(&command);
+        assert_eq!(
+            withheld.each_ref().map(|cid| mark(&cluster.peers[0], cid) == "false"),
+            [false; 5],
+            "{command}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_mark_of_a_removed_entry_does_not_pass_to_a_plain_pin_or_a_request() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    board.runs("mkdir site");
+    let [pinned, requested, live] = ["pinned", "requested", "live"].map(|name| {
+        let cid = board.add_bytes(name, name, &["--no-pin"]);
+        if name == "requested" {
+            request(board, &cid);
+        } else {
+            board.runs(&format!("pin add {cid}"));
+        }
+        assert_eq!(board.add_bytes(name, name, &["--public", "--into", "site"]), cid);
+        cid
+    });
+    board.runs(&format!("rm site/pinned site/requested; backup --content {backup}"));
+    for command in
+        [format!("restore --accounts {backup}"), format!("pin import {backup}/pinset-000001.ndjson")]
+    {
+        let (cluster, stranger) = public_board("--marked");
+        let board = &cluster.peers[0];
+        for name in ["pinned", "requested", "live"] {
+            board.add_bytes(name, name, &["--no-pin"]);
+        }
+        board.runs(&command);
+        becomes(true, || stranger.gets(&live));
+        for cid in [&pinned, &requested] {
+            assert_withheld(board, &stranger, cid, &format!("{command}: {cid}"));
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_mark_of_a_removed_entry_does_not_override_a_private_mark() {
+    let cluster = home(&json!({}));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    let cid = board.add_bytes("file", "content", &["--no-pin"]);
+    board.runs(&format!("public --all; mkdir site; pin add --metadata pinfold.public=false {cid}"));
+    board.add_bytes("file", "content", &["--public", "--into", "site"]);
+    becomes(200, || status(board, &cid));
+    board.runs(&format!("rm site/file; backup --content {backup}"));
+    catch_up(board, "later");
+    assert_eq!(status(board, &cid), 404);
+
+    let other = Cluster::of(1);
+    other.peers[0].runs(&format!("restore --accounts {backup}; removed --empty"));
+    becomes(json!("false"), || mark(&other.peers[0], &cid));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_withholds_the_pins_of_private_files_that_the_backup_lacks() {
+    let (source, _, _, [_, pinned, requested, ..]) = saved();
+    let (board, backup) = (&source.peers[0], source.local("partial", &[]));
+    board.add_user("bea", &["--role", "admin"]);
+    let (host, login) = (format!("/ip4/127.0.0.1/tcp/{}", board.rest().port()), format!("bea:{PASSWORD}"));
+    ok(run(["--host", &host, "--force-http", "--basic-auth", &login, "backup", "--content", &backup]));
+    let other = Cluster::of(1);
+    other.peers[0].runs(&format!("restore {backup}"));
+    assert_eq!([pinned, requested].map(|cid| mark(&other.peers[0], &cid)), ["false"; 2]);
+}
