@@ -20,11 +20,12 @@ fn a_file_that_gets_its_own_pin_keeps_the_private_mark() {
     let peer = &cluster.peers[0];
     hide_file(peer);
     let folder = peer.does(&["add", "-Q", &cluster.local("tax", &FILES)]);
-    peer.runs("private tax; mv tax/b tax/sub own");
+    // One move makes all three private: between two, the first file would be the smaller side.
+    peer.runs("private tax; mv tax/b tax/sub; mv tax/sub own");
     let own = cid_at(peer, "tax/a");
     becomes(true, || peer.pinned_cids().contains(&own));
     let mark = |cid: &str| peer.json("GET", &format!("/allocations/{cid}"))["metadata"].take();
-    assert!(!peer.pinned_cids().contains(&cid_at(peer, "own/b")), "the smaller side leaves {folder}");
+    assert!(!peer.pinned_cids().contains(&cid_at(peer, "own/sub/b")), "the smaller side leaves {folder}");
     assert_eq!(mark(&own), json!({ PUBLIC_KEY: "false" }));
 }
 

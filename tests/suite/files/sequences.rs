@@ -91,7 +91,7 @@ fn shrink<S: Clone>(mut failure: Failure<S>, run: impl Fn(&[S]) -> Result<usize,
 fn evidence_folder(seed: u64) -> PathBuf {
     let thread = std::thread::current();
     let test = thread.name().and_then(|name| name.rsplit(':').next()).unwrap_or("search");
-    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sequences/{test}-{seed}"))
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sequences/{test}-{seed}-{}", std::process::id()))
 }
 
 /// Draws and runs a sequence of steps for each seed.
