@@ -18,6 +18,8 @@ const FINGERPRINTS_PER_LINE: usize = 2_000;
 pub struct SavedFiles {
     lines: Vec<SavedFingerprints>,
     restricted: HashSet<EntryId>,
+    /// The pins of added folders that `lines` has, each with its `open_folder`.
+    keepers: HashSet<(Option<EntryId>, u64)>,
     /// See [`SavedFingerprints::open_folder`].
     open_folder: Option<EntryId>,
 }
@@ -41,6 +43,11 @@ impl SavedFiles {
             if inline_content(&cid).is_none() {
                 self.add_fingerprint(content_fingerprint(&cid));
             }
+        }
+        // The pin of an added folder has the file too, and is no entry's CID once the folder has changed.
+        let keeper = entry.keeper.filter(|_| entry.is_bundled()).map(|pin| content_fingerprint(&pin.0));
+        if let Some(keeper) = keeper.filter(|keeper| self.keepers.insert((self.open_folder, *keeper))) {
+            self.add_fingerprint(keeper);
         }
     }
 

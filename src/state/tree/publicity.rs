@@ -2,8 +2,8 @@
 
 use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::{
-    deleted_files, direct_pins, unfinished_folders, Lookup as _, NodePath, RestoreLookup as _, StoredCid,
-    Tree, Viewer, LINKED, ROOT,
+    deleted_files, direct_pins, is_common, unfinished_folders, Lookup as _, NodePath, RestoreLookup as _,
+    StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
 };
 use crate::roster::Roster;
 use crate::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader};
@@ -30,16 +30,21 @@ pub(super) fn mark_in_force(pin: &Pin, tree: &Tree) -> Result<Option<bool>> {
     }
     let ClaimShares { pin: plain, requests, files } = ClaimShares::of(tree, pin)?;
     let shared = [plain, requests, files].into_iter().flatten().map(|share| share.public);
-    let mut marks = shared.chain(pin.requests.iter().map(|request| mark_in(&request.metadata)));
+    let requested = pin.requests.iter().map(|request| mark_in(&request.metadata));
+    let added = tree.added_index(&pin.cid)?.into_iter().map(|(_, row)| row.public);
+    let mut marks = shared.chain(requested).chain(added);
     Ok(marks.any(|mark| mark == Some(false)).then_some(false))
 }
 
 /// Whether a pin would be shared if no restore hid its content as that of a private file.
 pub fn depends_on_hiding(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let is_back = |path: NodePath| {
+        Ok(path.area() == ROOT || path.area() == REMOVED && !is_common(tree.access(&path)?.as_ref()))
+    };
     Ok(pin.has_open_claim()
         && tree.is_hidden_by_restore(&pin.cid)?
         && mark_in_force(pin, tree)?.is_none()
-        && !tree.any_user(&pin.cid, |path| Ok(path.area() == ROOT))?)
+        && !tree.any_user(&pin.cid, is_back)?)
 }
 
 /// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed, or that a restore hides.

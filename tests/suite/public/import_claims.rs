@@ -238,8 +238,9 @@ fn an_import_that_has_lost_its_last_claim_goes_on_hiding_a_plain_pin() {
     board.add_user("ann", &[]);
     board.put("file", "common");
     board.runs(&format!("backup {older}"));
-    let cid = board.put("ann/diary", "private");
-    board.runs(&format!("pin add {cid}; backup {newer}; pin rm {cid}; rm file ann/diary; removed --empty"));
+    let [cid, removed] = ["ann/diary", "ann/old"].map(|path| board.put(path, path));
+    board.runs(&format!("pin add {cid}; pin add {removed}; rm ann/old; backup {newer}"));
+    board.runs(&format!("pin rm {cid}; pin rm {removed}; rm file ann/diary; removed --empty"));
     becomes(true, || board.pinned_cids().is_empty());
     let list = format!("{newer}/pinset-000001.ndjson");
     for commits in (1..).take_while(|_| board.pinned_cids().is_empty()) {

@@ -105,6 +105,22 @@ fn the_mark_of_a_removed_entry_does_not_pass_to_a_plain_pin_or_a_request() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn the_mark_of_a_removed_entry_does_not_override_that_of_a_restored_one() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    board.runs("mkdir docs; mkdir site");
+    let cid = board.add_bytes("file", "content", &["--metadata", "pinfold.public=false", "--into", "docs"]);
+    board.add_bytes("file", "content", &["--public", "--into", "site"]);
+    board.runs(&format!("backup --content {backup}"));
+    let cluster = home(&json!({}));
+    let board = &cluster.peers[0];
+    board.runs(&format!("public --all; restore --accounts {backup}; rm site/file"));
+    catch_up(board, "later");
+    assert_eq!(status(board, &cid), 404);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_mark_of_a_removed_entry_does_not_override_a_private_mark() {
     let cluster = home(&json!({}));
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
@@ -132,4 +148,30 @@ fn a_restore_withholds_the_pins_of_private_files_that_the_backup_lacks() {
     let other = Cluster::of(1);
     other.peers[0].runs(&format!("restore {backup}"));
     assert_eq!([pinned, requested].map(|cid| mark(&other.peers[0], &cid)), ["false"; 2]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_plain_pin_of_a_changed_folder_is_hidden_with_its_private_file_and_gets_no_mark() {
+    let mut cluster = home(&json!({}));
+    cluster.peers[0].split_batches();
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    let folder = board.does(&["add", "-Qr", "--into", "ann", &cluster.local("trip", &[("a", "one")])]);
+    board.put("ann/trip/b", "two");
+    board.runs(&format!(
+        "pin add {folder}; backup --content {backup}; pin rm {folder}; rm ann/trip; removed --empty"
+    ));
+    becomes(true, || board.pinned_cids().is_empty());
+    let list = format!("{backup}/pinset-000001.ndjson");
+    for commits in (1..).take_while(|_| board.pinned_cids().is_empty()) {
+        board.stopping_after(commits, || board.refuses(&["pin", "import", &list], "PINFOLD_TEST_COMMITS"));
+    }
+    board.runs("public --all");
+    catch_up(board, "later");
+    assert_eq!((status(board, &folder), mark(board, &folder)), (404, json!(null)));
+
+    let other = Cluster::of(1);
+    other.peers[0].runs(&format!("restore {backup}"));
+    assert_eq!(mark(&other.peers[0], &folder), json!(null));
 }

@@ -11,8 +11,8 @@ use pinfold_files::mark_id;
 use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_state::tree::transfer::{lacks_entries, was_withheld, WITHHELD};
-use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
-use pinfold_state::{transfer, Pin, PinMode};
+use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::{transfer, version, Pin, PinMode};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -33,8 +33,8 @@ pub(super) struct PendingLine {
     pub is_for_files: bool,
     /// Whether it gets its public mark back.
     pub may_mark: bool,
-    /// Whether the backup lacks the private files that withheld it.
-    pub needs_private_mark: bool,
+    /// Whether it needs a private mark if the backup lacks its private files.
+    pub was_withheld: bool,
     /// Whether `pin` has the holders that were chosen here.
     pub is_placed: bool,
     /// Whether too few boards have room for it.
@@ -109,7 +109,7 @@ impl PendingLine {
             serde_json::from_slice(&self.text)
         };
         let mut json = json.ok().filter(Value::is_object).ok_or_else(not_a_pin)?;
-        json[WITHHELD] = self.needs_private_mark.into();
+        json[WITHHELD] = (self.was_withheld && !is_provisional).into();
         if let Some(Value::Object(metadata)) = json.get_mut("metadata") {
             metadata.remove(PART_OF_KEY);
         }
@@ -195,13 +195,12 @@ impl PinRestore {
         let awaits_requests = json.only_requested && self.rules.requests && !pin.requests.is_empty();
         let is_interim =
             is_restored || existing.as_ref().is_some_and(|old| old.metadata.contains_key(PROVISIONAL_KEY));
-        // The restore hides the private files that it has. The mark of a replaced pin could pass to its successor.
-        let needs_private_mark = was_withheld(text)
-            && !is_for_files
+        // Only a restore that hides its private files can tell which ones it lacks. The mark of a replaced pin could pass to its
+        // successor.
+        let was_withheld = was_withheld(text)
             && replaced_by.is_none()
             && self.rules.restore.is_some()
-            && !self.rules.provisional
-            && !tree.is_hidden_by_restore(&pin.cid)?;
+            && tree.speaks(version::HIDDEN_FILES)?;
         Ok(PendingLine {
             index,
             text: Bytes::copy_from_slice(text),
@@ -213,7 +212,7 @@ impl PinRestore {
             is_interim,
             is_for_files,
             may_mark,
-            needs_private_mark,
+            was_withheld,
             is_placed: false,
             is_short: false,
             stored,

@@ -31,8 +31,10 @@ impl Importer {
     ) -> Result<bool> {
         let is_withheld = matches!(entry, ListEntry::Object { bytes, .. } if was_withheld(bytes));
         if !is_for_files {
-            // If its entries follow, the import hides the pin until they are back.
-            return Ok(is_withheld && self.claimant(entry).is_none() && !self.options.is_public());
+            // A restore or an import that has the private files hides the pin until they are back.
+            return Ok(is_withheld
+                && !self.options.is_public()
+                && !self.files.tree.is_hidden_by_restore(cid)?);
         }
         // If this cluster has pruned the folder, its entries get other pins, and this one has files that are gone or private.
         Ok(is_withheld || !self.options.is_public() && self.files.tree.bundle(cid)?.pin.0 != *cid)
