@@ -38,13 +38,25 @@ pub(super) fn mark_in_force(pin: &Pin, tree: &Tree) -> Result<Option<bool>> {
 
 /// Whether a pin would be shared if no restore hid its content as that of a private file.
 pub fn depends_on_hiding(pin: &Pin, tree: &Tree) -> Result<bool> {
-    let is_back = |path: NodePath| {
-        Ok(path.area() == ROOT || path.area() == REMOVED && !is_common(tree.access(&path)?.as_ref()))
-    };
     Ok(pin.has_open_claim()
         && tree.is_hidden_by_restore(&pin.cid)?
         && mark_in_force(pin, tree)?.is_none()
-        && !tree.any_user(&pin.cid, is_back)?)
+        && !tree.any_user(&pin.cid, |path| Ok(path.area() == ROOT))?)
+}
+
+/// Whether a private file in Removed needs a pin, and withholds it for as long as it stays there.
+pub fn has_removed_private_file(cid: &Cid, tree: &Tree) -> Result<bool> {
+    tree.any_user(cid, |path| {
+        Ok(path.area() == REMOVED && path.remnant().is_none() && !is_common(tree.access(&path)?.as_ref()))
+    })
+}
+
+/// Whether `--all` would not share a pin, although it has no private mark. Empty files and folders are never private.
+pub(super) fn is_withheld_by_entries(pin: &Pin, tree: &Tree) -> bool {
+    let is_empty = |path: NodePath| Ok(path.node.cid() == Some(pin.cid) && path.node.size == 0);
+    pin.mark() != Some(false)
+        && is_public(pin, PublicScope::All, tree) != Ok(true)
+        && tree.any_user(&pin.cid, is_empty) != Ok(true)
 }
 
 /// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed, or that a restore hides.

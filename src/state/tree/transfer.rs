@@ -13,7 +13,7 @@ use crate::{Pin, PinMode, PinReader};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::{json, PinJson, PublicScope};
+use pinfold_base::types::{json, PinJson};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, Read as _};
 
@@ -412,8 +412,7 @@ impl Tree {
             // The line lacks replaced requests.
             let was_direct = *was_direct && !exported.pin.requests.is_empty();
             let lacks_entries = has_restores && tree.restore_claim(&pin.cid)?.is_some();
-            let withheld =
-                pin.mark() != Some(false) && publicity::is_public(pin, PublicScope::All, &tree) != Ok(true);
+            let withheld = publicity::is_withheld_by_entries(pin, &tree);
             let mut line =
                 json::to_vec(&ExportedPin { only_linked, was_direct, lacks_entries, withheld, ..exported })?;
             if records.peek().is_some() {

@@ -22,7 +22,8 @@ fn saved() -> (Cluster, String, [String; 2], [String; 5]) {
     let withheld = WITHHELD.map(|path| board.put(path.trim_start_matches("ann/"), path));
     let [_, pinned, requested, marked, _] = &withheld;
     request(board, requested);
-    board.runs(&format!("pin add {pinned}; public {marked}; cp copied ann; rm removed"));
+    let empty = board.put("ann/empty", "");
+    board.runs(&format!("pin add {empty}; pin add {pinned}; public {marked}; cp copied ann; rm removed"));
     board.runs(&format!("mv private pinned requested marked ann; backup --content {backup}"));
     (cluster, backup, common, withheld)
 }
@@ -58,15 +59,13 @@ fn the_plain_pins_of_private_and_removed_files_are_not_shared() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn pins_get_no_private_mark_if_their_files_come_back() {
-    let (_source, backup, _, withheld) = saved();
+    let (_source, backup, ..) = saved();
     for command in [format!("restore {backup}"), format!("pin import {backup}/pinset-000001.ndjson")] {
         let cluster = Cluster::of(1);
         cluster.peers[0].runs(&command);
-        assert_eq!(
-            withheld.each_ref().map(|cid| mark(&cluster.peers[0], cid) == "false"),
-            [false; 5],
-            "{command}"
-        );
+        let cids = cluster.peers[0].pinned_cids();
+        assert_eq!(cids.len(), COMMON.len() + WITHHELD.len() + 1);
+        assert!(cids.iter().all(|cid| mark(&cluster.peers[0], cid) != "false"), "{command}");
     }
 }
 
@@ -174,4 +173,24 @@ fn a_plain_pin_of_a_changed_folder_is_hidden_with_its_private_file_and_gets_no_m
     let other = Cluster::of(1);
     other.peers[0].runs(&format!("restore {backup}"));
     assert_eq!(mark(&other.peers[0], &folder), json!(null));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_pin_of_a_refused_file_gets_its_mark_although_removed_has_a_copy() {
+    for change in ["mv ann/file bea", "cp ann/file bea; rm ann/file"] {
+        let (source, target) = (Cluster::of(1), Cluster::of(1));
+        let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+        for name in ["ann", "bea"] {
+            board.add_user(name, &[]);
+            target.peers[0].add_user(name, &[]);
+        }
+        let cid = board.put("ann/file", "private");
+        board.runs(&format!("pin add {cid}; {change}; backup --content {backup}"));
+        let board = &target.peers[0];
+        board.put("bea/other", "x");
+        board.runs("quota bea 1B");
+        board.refuses(&["restore", "--accounts", &backup], "bea/file");
+        assert_eq!(mark(board, &cid), "false", "{change}");
+    }
 }
