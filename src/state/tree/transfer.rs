@@ -395,7 +395,10 @@ impl Tree {
                     return Ok(None);
                 }
                 pin.set_mark(publicity::mark_in_force(&pin, &tree)?);
-                direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?).map(Some)
+                let (pin, was_direct) = direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?)?;
+                // This may read all entries of the pin, whose line may be repeated for all of them.
+                let withheld = publicity::is_withheld_by_entries(&pin, &tree);
+                Ok(Some((pin, was_direct, withheld)))
             })
             .transpose()
         };
@@ -404,7 +407,7 @@ impl Tree {
         let has_restores = !self.restores().is_ok_and(|all| all.is_empty());
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
-            let Some((pin, was_direct)) = &last else { return Ok(None) };
+            let Some((pin, was_direct, withheld)) = &last else { return Ok(None) };
             let only_linked = has_links
                 && !pin.has_open_claim()
                 && !tree.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
@@ -412,9 +415,13 @@ impl Tree {
             // The line lacks replaced requests.
             let was_direct = *was_direct && !exported.pin.requests.is_empty();
             let lacks_entries = has_restores && tree.restore_claim(&pin.cid)?.is_some();
-            let withheld = publicity::is_withheld_by_entries(pin, &tree);
-            let mut line =
-                json::to_vec(&ExportedPin { only_linked, was_direct, lacks_entries, withheld, ..exported })?;
+            let mut line = json::to_vec(&ExportedPin {
+                only_linked,
+                was_direct,
+                lacks_entries,
+                withheld: *withheld,
+                ..exported
+            })?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
                 let (start, mut gap) = (line.len(), FIELD);
