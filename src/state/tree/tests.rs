@@ -1,5 +1,6 @@
 pub(crate) mod claims;
 mod direct_pins;
+mod export;
 mod unfinished_folders;
 
 use super::transfer::records_in;
