@@ -271,3 +271,12 @@ impl Drop for WebServer {
         self.server.unblock();
     }
 }
+
+/// Waits until a board has withdrawn what earlier changes have made private. A review serves new content before it withdraws
+/// any, so only a second new file shows that the review of the first has ended. `publish` returns such a file's CID.
+pub fn await_review(publish: impl Fn(u8) -> String, is_served: impl Fn(&str) -> bool) {
+    for round in 1..=2 {
+        let cid = publish(round);
+        super::files::becomes(true, || is_served(&cid));
+    }
+}

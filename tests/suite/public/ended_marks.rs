@@ -5,7 +5,7 @@ use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
 use crate::support::logins::{open_to_users, Login};
-use crate::support::public::{confine, Stranger};
+use crate::support::public::{await_review, confine, Stranger};
 
 pub(super) fn public_board(scope: &str) -> (Cluster, Stranger) {
     let cluster = Cluster::with(1, |_, config| {
@@ -17,11 +17,10 @@ pub(super) fn public_board(scope: &str) -> (Cluster, Stranger) {
     (cluster, stranger)
 }
 
-/// The board has reviewed all earlier changes once it serves a later file.
 #[track_caller]
 pub(super) fn assert_withheld(board: &Peer, stranger: &Stranger, cid: &str, case: &str) {
-    let later = board.add_bytes("later", format!("after {case}"), &["--public"]);
-    becomes(true, || stranger.gets(&later));
+    let add = |round| board.add_bytes("later", format!("{round} after {case}"), &["--public"]);
+    await_review(add, |later| stranger.gets(later));
     assert!(!stranger.gets(cid), "{case}");
 }
 

@@ -7,6 +7,7 @@ use crate::support::cluster::{Cluster, Peer};
 use crate::support::dice::Dice;
 use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, Login};
+use crate::support::public::await_review;
 use crate::support::public::{set, with_gateway};
 use pinfold_base::clock::Timestamp;
 use serde_json::json;
@@ -103,9 +104,8 @@ impl Sequence<'_> {
 
     fn assert_private_files_are_withheld(&self, number: u64) {
         let board = self.board;
-        // The board has reviewed all earlier changes once it serves a later file.
-        let later = board.add_bytes("later", format!("after step {number}"), &["--public"]);
-        becomes(200, || status(board, &later));
+        let add = |round| board.add_bytes("later", format!("{round} after step {number}"), &["--public"]);
+        await_review(add, |later| status(board, later) == 200);
         assert_eq!(self.private_cids.each_ref().map(|cid| status(board, cid)), [404; 2], "step {number}");
         for name in PRIVATE {
             let request = format!("GET /ipfs/{}/{name}", self.folder);

@@ -4,6 +4,7 @@ use super::gateway::{get, home};
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::logins::Login;
+use crate::support::public::await_review;
 use crate::support::public::{set, with_gateway};
 use serde_json::json;
 
@@ -24,10 +25,9 @@ pub(super) fn restore_up_to(board: &Peer, backup: &str, path: &str) {
     }
 }
 
-/// Waits until the board serves a file that is newer than all earlier changes.
 pub(super) fn catch_up(board: &Peer, name: &str) {
-    let newest = board.put(name, name);
-    becomes(200, || status(board, &newest));
+    let put = |round| board.put(&format!("{name}{round}"), format!("{name} {round}"));
+    await_review(put, |cid| status(board, cid) == 200);
 }
 
 #[test]

@@ -162,9 +162,10 @@ fn run(_: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
         let is_served = |cid: &str| {
             Login::default().status(board.public_gateway(), &format!("GET /ipfs/{cid}?format=raw")) == 200
         };
-        // Once this is served, the board has reviewed all earlier changes.
-        let newest = board.put("news", format!("news {number}"));
-        becomes(true, || is_served(&newest));
+        crate::support::public::await_review(
+            |round| board.put("news", format!("news {number}.{round}")),
+            is_served,
+        );
         if let Some((cid, path)) = private.iter().find(|(cid, _)| is_served(cid)) {
             let what = format!("strangers get {cid}, a version of {path}");
             return Err(Failure { what, steps: steps[..number].to_vec(), commands });
