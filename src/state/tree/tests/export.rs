@@ -76,8 +76,8 @@ fn a_line_is_withheld_if_its_files_are_private_or_removed() {
 fn an_export_reads_in_proportion_to_its_entries() {
     let [few, many] = [200, 1_000].map(|count| {
         let counted = Arc::new(CountedStore { store: with_files(count).tree.0, reads: AtomicUsize::new(0) });
-        let lines = Tree(counted.clone()).export(Viewer::Board).map(|line| line.expect("readable")).count();
-        (lines, counted.reads.load(Relaxed))
+        let lines: Result<Vec<_>> = Tree(counted.clone()).export(Viewer::Board).collect();
+        (lines.expect("readable").len(), counted.reads.load(Relaxed))
     });
     assert!(many.0 > 2 * few.0, "the pin's line is repeated: {few:?}, {many:?}");
     assert!(many.1 <= 5 * few.1, "{few:?}, {many:?}");
