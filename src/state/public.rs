@@ -100,6 +100,10 @@ impl Pin {
         self.mark().filter(|public| !public)
     }
 
+    pub fn has_public_request(&self) -> bool {
+        self.requests.iter().any(|request| mark_in(&request.metadata) == Some(true))
+    }
+
     /// Whether its mark may cover less than its content. A raw block has no links.
     pub fn is_first_block_only(&self) -> bool {
         self.own_mode() == PinMode::Direct && self.cid.codec() != hidden_garbage::RAW

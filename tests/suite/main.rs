@@ -192,6 +192,7 @@ mod public {
     mod providers;
     mod restore_search;
     mod restoring;
+    mod saved_marks;
     mod withheld_lines;
 }
 

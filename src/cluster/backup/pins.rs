@@ -326,16 +326,17 @@ impl PinRestore {
         self.report.short += pinned.iter().filter(|line| line.is_short).count() as u64;
         let completing =
             (0..pinned.len()).map(|at| complete(&self.service, &self.files, &self.rules, &pinned[at]));
-        let completed: Vec<Result<bool>> = stream::iter(completing).buffered(CONCURRENCY).collect().await;
+        let completed: Vec<Result<()>> = stream::iter(completing).buffered(CONCURRENCY).collect().await;
         // Only its requests keep all the blocks of a direct pin.
         for lease in leases {
             lease.done();
         }
-        let marked = pinned.iter().filter(|line| line.is_public && line.may_mark && !line.is_marked_later());
+        let marked =
+            pinned.iter().filter(|line| line.brings_mark && line.may_mark && !line.is_marked_later());
         self.files.settle_sharing(Vec::from_iter(marked.map(|line| mark_id(&line.pin.cid)))).await?;
         for (line, done) in pinned.iter().zip(completed) {
             match done {
-                Ok(is_unmarked) => self.report.unmarked += u64::from(is_unmarked),
+                Ok(()) => self.report.unmarked += u64::from(line.loses_marks),
                 Err(error) => self.report.failed.push(FailedPin { index: line.index, error }),
             }
         }
@@ -375,18 +376,18 @@ impl PinRestore {
     }
 }
 
-/// Does what importing a line leaves undone. Returns whether its public mark was withheld.
+/// Does what importing a line leaves undone.
 async fn complete(
     service: &BackupService,
     files: &Files,
     rules: &PinRules,
     line: &PendingLine,
-) -> Result<bool> {
+) -> Result<()> {
     if line.existing.is_none() && line.pin.requests.is_empty() && line.pin.mark().is_none() {
-        return Ok(false);
+        return Ok(());
     }
     let cid = line.pin.cid;
-    let Some(stored) = service.local.find(&cid)? else { return Ok(false) };
+    let Some(stored) = service.local.find(&cid)? else { return Ok(()) };
     if rules.requests {
         restore_requests(service, line, &stored).await?;
     }
@@ -397,17 +398,17 @@ async fn complete(
         }
     }
     if line.pin.mark().is_none() {
-        return Ok(false);
+        return Ok(());
     }
     // The mark may have ended with the plain pin that the requests have replaced.
-    let Some(now) = service.local.find(&cid)?.filter(|now| now.mark().is_none()) else { return Ok(false) };
+    let Some(now) = service.local.find(&cid)?.filter(|now| now.mark().is_none()) else { return Ok(()) };
     if !line.is_public {
         files.check_pin(cid).await?;
         let private = PublicChange::MarkPin(StoredCid(cid), false);
-        return service.local.consensus().propose(Command::Public(private)).await.map(|_| false);
+        return service.local.consensus().propose(Command::Public(private)).await.map(drop);
     }
     if !line.may_mark {
-        return Ok(true);
+        return Ok(());
     }
     let opens_more = line.pin.is_first_block_only() && !stored.is_first_block_only();
     // A plain pin would get the mark of the requests, and keep it when they have ended.
@@ -418,7 +419,7 @@ async fn complete(
         // The end of the restore marks the pins that have a claim.
         files.mark_restored(vec![cid]).await?;
     }
-    Ok(false)
+    Ok(())
 }
 
 /// Brings back the requests of the pinning service and the versions of names, under the same ids.

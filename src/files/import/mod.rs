@@ -52,7 +52,7 @@ use pinfold_state::tree::{
     noting_moves, unfinished_folders, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace,
     Lookup as _, Node, NodePath, Op, RestoreId, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
-use pinfold_state::{mark_in, version};
+use pinfold_state::version;
 use queue::CommitQueue;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -64,7 +64,7 @@ const MAX_DEFERRED: usize = 10_000;
 #[serde(default)]
 pub struct TreeRules {
     pub dry_run: bool,
-    /// Whether added entries lose their public marks.
+    /// Whether entries lose their public marks.
     pub unmark: bool,
     /// The id of the cluster that was backed up.
     pub cluster: String,
@@ -308,7 +308,7 @@ impl TreeMerge {
     /// Rewrites a record to refer to current users and folders.
     fn adapt(&self, record: &mut EntryRecord) {
         let has_returned = |cid| self.files.tree.was_shared_again(mark_id(&cid)) != Ok(false);
-        if self.rules.unmark || record.claim.added().and(record.entry.cid()).is_some_and(has_returned) {
+        if self.rules.unmark || record.marked_cid().is_some_and(has_returned) {
             record.unmark();
         }
         for user in &self.namesakes {
@@ -542,9 +542,8 @@ impl TreeMerge {
             && self.files.tree.speaks(version::UNFINISHED_FOLDERS)?;
         ops.extend((is_unfinished || finishes_last).then_some(Op::Unfinished(entry.id, true)));
         ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
-        let is_public = record.claim.added().is_some_and(|added| mark_in(&added.metadata) == Some(true));
-        if is_public {
-            ops.extend(self.files.tree.noting_shared(entry.cid().as_ref().map(mark_id))?);
+        if let Some(cid) = record.marked_cid() {
+            ops.extend(self.files.tree.noting_shared([mark_id(&cid)])?);
         }
         self.queue.place((to, name), entry, ops, change).await?;
         rebuilds |= self.level().is_removed;

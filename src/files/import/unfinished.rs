@@ -274,7 +274,11 @@ impl Files {
         }
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
         self.commit(batch.take()).await?;
-        self.end_superseded().await
+        // This run has ended. The other stays listed as unfinished, until a later run ends it or it expires.
+        if let Err(error) = self.end_superseded().await {
+            log::warn!(target: "cluster", "an earlier import stays listed as unfinished: {error}");
+        }
+        Ok(())
     }
 
     /// The pins that wait for entries without a restore's claim, and since when. A restore takes none on a pin that other

@@ -167,6 +167,8 @@ struct ReadyPin {
     new: bool,
     /// Set if it is to be no plain pin.
     claim: Option<RestoreClaim>,
+    /// Whether it has got a private mark that its line lacks.
+    is_withheld: bool,
 }
 
 /// A pin that may lose holders, which must be consulted first.
@@ -449,11 +451,9 @@ impl FileService {
             if is_for_files {
                 pin.timestamp = interim_time(pin.timestamp.secs);
             }
-            if new && importer.needs_private_mark(entry, &cid, is_for_files)? {
+            let is_withheld = new && importer.needs_private_mark(entry, &cid, is_for_files)?;
+            if is_withheld {
                 pin.set_mark(Some(false));
-                let text =
-                    format!("{cid} gets a private mark, because it has files that were private or removed");
-                checked.summary.notes.push(LineNote { line, text });
             }
             let listed =
                 existing.as_ref().filter(|old| !options.spares_entries && files.is_listed_entry(old));
@@ -501,7 +501,7 @@ impl FileService {
                 }
                 if pin == kept {
                     drafted.insert(cid, checked.ready.len());
-                    checked.ready.push(ReadyPin { line, pin, new, claim: None });
+                    checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
                     continue;
                 }
             }
@@ -511,7 +511,7 @@ impl FileService {
                 continue;
             }
             checked.expires |= !pin.expire_at.is_zero();
-            let ready = ReadyPin { line, pin, new, claim: None };
+            let ready = ReadyPin { line, pin, new, claim: None, is_withheld };
             // An earlier line of this batch will change this pin, and its holders are not known yet.
             let open = checked.shrinking.iter().any(|shrinking| shrinking.ready.pin.cid == cid);
             match settle(ready, existing, open, options, &candidates) {
@@ -641,6 +641,12 @@ impl FileService {
 
 impl ImportSummary {
     fn count(&mut self, ready: &ReadyPin) {
+        if ready.is_withheld {
+            let cid = ready.pin.cid;
+            let text =
+                format!("{cid} gets a private mark, because it has files that were private or removed");
+            self.notes.push(LineNote { line: ready.line, text });
+        }
         if ready.new {
             self.added += 1
         } else {

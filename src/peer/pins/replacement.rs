@@ -314,6 +314,13 @@ pub(super) struct ReplacementReview {
     backoff: Backoff,
     /// How long the last review took.
     took: Duration,
+    /// How long the one before it took.
+    took_before: Duration,
+}
+
+/// The pauses after a review. They go by the shorter of two reviews, so that one stall of the board does not delay the next.
+fn rests(took: Duration, took_before: Duration) -> [Duration; 2] {
+    REST_FACTORS.map(|factor| took.min(took_before) * factor)
 }
 
 impl ReplacementReview {
@@ -322,6 +329,7 @@ impl ReplacementReview {
             service: service.clone(),
             backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
             took: Duration::ZERO,
+            took_before: Duration::ZERO,
         }
     }
 }
@@ -333,11 +341,11 @@ impl Worker for ReplacementReview {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        let [rest, idle] = REST_FACTORS.map(|factor| self.took * factor);
+        let [rest, idle] = rests(self.took, self.took_before);
         let pause = Some(self.backoff.pause())
             .filter(|pause| *pause < LONGEST_PAUSE)
             .unwrap_or(idle.max(LONGEST_PAUSE));
-        self.took = Duration::ZERO;
+        self.took_before = std::mem::take(&mut self.took);
         runtime::sleep(rest.max(FIRST_PAUSE)).await;
         let changed = runtime::timeout(pause, "", async {
             self.service.claim_ended.wait().await;
@@ -371,6 +379,13 @@ mod tests {
     use super::*;
     use crate::placement::copies::HolderStatus;
     use pinfold_tracker::TrackerStatus::{ClusterError, PinError, Pinned, Pinning};
+
+    #[test]
+    fn only_reviews_that_stay_slow_lengthen_the_rest() {
+        let [quick, stalled] = [Duration::from_millis(1), Duration::from_secs(3_700)];
+        assert_eq!([rests(stalled, quick), rests(quick, stalled)], [rests(quick, quick); 2]);
+        assert!(rests(stalled, stalled)[0] > stalled);
+    }
 
     #[test]
     fn the_old_pin_waits_for_the_copies_that_are_needed_or_coming() {

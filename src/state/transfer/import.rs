@@ -366,7 +366,7 @@ const FIELDS: [&str; 20] = [
     "onlyrequested",
 ];
 /// Fields that do not affect the stored pin.
-const IGNORED: [&str; 5] = ["userallocations", "tree", "wasdirect", "lacksentries", "withheld"];
+const IGNORED: [&str; 6] = ["userallocations", "tree", "wasdirect", "lacksentries", "withheld", "entrymarks"];
 
 /// The fields of every version; all but the CID may be missing or `null`.
 #[derive(Deserialize)]

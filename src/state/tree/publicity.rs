@@ -28,8 +28,12 @@ pub(super) fn mark_in_force(pin: &Pin, tree: &Tree) -> Result<Option<bool>> {
     if pin.mark() != Some(true) || has_public_claim(pin, tree)? {
         return Ok(pin.mark());
     }
-    let ClaimShares { pin: plain, requests, files } = ClaimShares::of(tree, pin)?;
-    let shared = [plain, requests, files].into_iter().flatten().map(|share| share.public);
+    private_mark_of_claims(pin, &ClaimShares::of(tree, pin)?, tree)
+}
+
+/// The private mark of any claim. The record does not show it while another claim is public.
+pub(super) fn private_mark_of_claims(pin: &Pin, shares: &ClaimShares, tree: &Tree) -> Result<Option<bool>> {
+    let shared = [shares.pin, shares.requests, shares.files].into_iter().flatten().map(|share| share.public);
     let requested = pin.requests.iter().map(|request| mark_in(&request.metadata));
     let added = tree.added_index(&pin.cid)?.into_iter().map(|(_, row)| row.public);
     let mut marks = shared.chain(requested).chain(added);
@@ -38,10 +42,15 @@ pub(super) fn mark_in_force(pin: &Pin, tree: &Tree) -> Result<Option<bool>> {
 
 /// Whether a pin would be shared if no restore hid its content as that of a private file.
 pub fn depends_on_hiding(pin: &Pin, tree: &Tree) -> Result<bool> {
+    // A common file of a folder says nothing of the folder's other files.
+    let decides = |path: NodePath| {
+        let is_whole = path.node.cid() == Some(pin.cid) || path.node.preview == Some(StoredCid(pin.cid));
+        Ok(path.area() == ROOT && (is_whole || !is_common(path.access())))
+    };
     Ok(pin.has_open_claim()
         && tree.is_hidden_by_restore(&pin.cid)?
         && mark_in_force(pin, tree)?.is_none()
-        && !tree.any_user(&pin.cid, |path| Ok(path.area() == ROOT))?)
+        && !tree.any_user(&pin.cid, decides)?)
 }
 
 /// Whether a private file in Removed needs a pin, and withholds it for as long as it stays there.
@@ -51,12 +60,10 @@ pub fn has_removed_private_file(cid: &Cid, tree: &Tree) -> Result<bool> {
     })
 }
 
-/// Whether `--all` would not share a pin, although it has no private mark. Empty files and folders are never private.
-pub(super) fn is_withheld_by_entries(pin: &Pin, tree: &Tree) -> bool {
+/// Whether `--all` would not share a line of an export, although it has no mark. Empty files and folders are never private.
+pub(super) fn is_withheld_by_entries(pin: &Pin, tree: &Tree) -> Result<bool> {
     let is_empty = |path: NodePath| Ok(path.node.cid() == Some(pin.cid) && path.node.size == 0);
-    pin.mark() != Some(false)
-        && is_public(pin, PublicScope::All, tree) != Ok(true)
-        && tree.any_user(&pin.cid, is_empty) != Ok(true)
+    Ok(pin.mark().is_none() && !is_shared_with_all(pin, tree)? && !tree.any_user(&pin.cid, is_empty)?)
 }
 
 /// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed, or that a restore hides.
@@ -137,17 +144,20 @@ pub fn is_whole_and_common(path: &NodePath, cid: &Cid, tree: &Tree, mirroring: &
 pub fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     let shares = ClaimShares::of(tree, pin)?;
     let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
-    let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
-    if is_marked(shares.pin) || is_marked(shares.requests) || is_requested {
-        return Ok(true);
-    }
+    Ok(is_marked(shares.pin)
+        || is_marked(shares.requests)
+        || pin.has_public_request()
+        || has_public_entry(pin, &shares, tree)?)
+}
+
+pub(super) fn has_public_entry(pin: &Pin, shares: &ClaimShares, tree: &Tree) -> Result<bool> {
     // An unfinished folder's CID may list files that are private by now.
     if unfinished_folders::any_in(tree, &pin.cid)?
         && !is_whole_in_common_folder(pin, tree, &tree.mirroring()?)?
     {
         return Ok(false);
     }
-    if is_marked(shares.files)
+    if shares.files.is_some_and(|files| files.public == Some(true))
         && tree.any_user(&pin.cid, |node_path| {
             Ok(node_path.area() == ROOT && node_path.node.cid() == Some(pin.cid))
         })?

@@ -5,15 +5,15 @@
 //! run out first, the last one is repeated.
 
 use super::{
-    deleted_files, direct_pins, publicity, unfinished_folders, Claim, DormantSettings, Entry, EntryId,
-    EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid,
-    Tree, Viewer, LINKED, REMOVED, ROOT,
+    deleted_files, direct_pins, publicity, saved_marks, unfinished_folders, AddedClaim, Claim,
+    DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
+    RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
 };
-use crate::{Pin, PinMode, PinReader};
+use crate::{mark_in, Pin, PinMode, PinReader};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::{json, PinJson};
+use pinfold_base::types::{json, PinJson, PUBLIC_KEY};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, Read as _};
 
@@ -56,14 +56,25 @@ pub struct EntryRecord {
     /// It is a folder that [may lack files](deleted_files::may_be_missing).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub half_restored: bool,
+    /// It has a [public mark](saved_marks::is_marked_beside_pin) that the line of its pin lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    public: bool,
     /// Where it was before it was moved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<FormerPlace>,
 }
 
 impl EntryRecord {
-    /// Removes the public mark that an added entry has as a pin.
+    /// The CID to which it brings a public mark.
+    pub fn marked_cid(&self) -> Option<Cid> {
+        let is_added_as_public =
+            self.claim.added().is_some_and(|added| mark_in(&added.metadata) == Some(true));
+        self.entry.cid().filter(|_| self.public || is_added_as_public)
+    }
+
+    /// Removes that mark.
     pub fn unmark(&mut self) {
+        self.public = false;
         if let Claim::Added(added) = &mut self.claim {
             added.unmark();
         }
@@ -113,6 +124,12 @@ impl EntryRecord {
         }
         if tree.has_claims()? {
             ops.extend(self.min_boards.map(|count| Op::Set(id, EntrySetting::MinBoards(Some(count)))));
+            if self.public && self.entry.own_pin().is_some() {
+                // An added entry leaves its mark to the files when it becomes ordinary, unless its folder is restricted.
+                let metadata = [(PUBLIC_KEY.to_owned(), true.to_string())].into();
+                let marked = Claim::Added(Box::new(AddedClaim { metadata, ..AddedClaim::default() }));
+                ops.extend([Op::Claim(id, marked), Op::Claim(id, Claim::Ordinary)]);
+            }
             if matches!(self.claim, Claim::Added(_) | Claim::Unrecorded) && self.entry.own_pin().is_some() {
                 ops.push(Op::Claim(id, self.claim.clone()));
             }
@@ -196,6 +213,9 @@ struct ExportedPin {
     /// Only its entries keep it from being shared on `--all`, so without them it needs a private mark.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     withheld: bool,
+    /// Its entries bring public marks of their own.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    entry_marks: bool,
 }
 
 /// A pin as a line of an export. An added entry brings its own expiry.
@@ -216,6 +236,7 @@ fn exported(pin: &Pin) -> ExportedPin {
         was_direct: false,
         lacks_entries: false,
         withheld: false,
+        entry_marks: false,
     }
 }
 
@@ -290,6 +311,7 @@ impl Tree {
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
+            let public = saved_marks::is_marked_beside_pin(&node, &tree)?;
             let mut entry = tree.with_present_keeper(*node.entry)?;
             if node.folder == REMOVED {
                 waiting_pin = tree.waiting_pin(&entry)?;
@@ -360,6 +382,7 @@ impl Tree {
                 stay,
                 remnant,
                 dormant,
+                public,
                 moves,
             })
         })
@@ -389,25 +412,27 @@ impl Tree {
     /// The lines of an export with what `viewer` may see, each with its newline. Blocks.
     pub fn export(&self, viewer: Viewer) -> impl Iterator<Item = Result<Vec<u8>>> + Send {
         let (tree, mut records) = (self.clone(), self.records(viewer.clone()).peekable());
-        let shown = move |pin: Result<Pin>| {
-            pin.and_then(|mut pin| {
-                if !tree.shows(&pin, &viewer)? || tree.is_spare(&pin)? {
-                    return Ok(None);
-                }
-                pin.set_mark(publicity::mark_in_force(&pin, &tree)?);
-                let (pin, was_direct) = direct_pins::for_export(&tree, tree.without_hidden_claims(pin)?)?;
-                // This may read all entries of the pin, whose line may be repeated for all of them.
-                let withheld = publicity::is_withheld_by_entries(&pin, &tree);
-                Ok(Some((pin, was_direct, withheld)))
-            })
-            .transpose()
+        let shown = move |record: Result<Pin>| {
+            record
+                .and_then(|record| {
+                    if !tree.shows(&record, &viewer)? || tree.is_spare(&record)? {
+                        return Ok(None);
+                    }
+                    let mut pin = tree.without_hidden_claims(record.clone())?;
+                    let entry_marks = saved_marks::mark_line(&mut pin, &record, &tree)?;
+                    let (pin, was_direct) = direct_pins::for_export(&tree, pin)?;
+                    // This may read all entries of the pin, whose line may be repeated for all of them.
+                    let withheld = publicity::is_withheld_by_entries(&pin, &tree)?;
+                    Ok(Some((pin, was_direct, withheld, entry_marks)))
+                })
+                .transpose()
         };
         let (mut pins, mut last) = (PinReader::new(self.0.clone()).iter().filter_map(shown), None);
         let (tree, has_links) = (self.clone(), self.is_empty(LINKED) != Ok(true));
         let has_restores = !self.restores().is_ok_and(|all| all.is_empty());
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
-            let Some((pin, was_direct, withheld)) = &last else { return Ok(None) };
+            let Some((pin, was_direct, withheld, entry_marks)) = &last else { return Ok(None) };
             let only_linked = has_links
                 && !pin.has_open_claim()
                 && !tree.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
@@ -420,6 +445,7 @@ impl Tree {
                 was_direct,
                 lacks_entries,
                 withheld: *withheld,
+                entry_marks: *entry_marks,
                 ..exported
             })?;
             if records.peek().is_some() {
@@ -478,6 +504,11 @@ pub fn is_only_linked(object: &[u8]) -> bool {
 /// Whether a restore had a claim on this pin of an export. The export cannot finish that restore, and must leave it the claim.
 pub fn lacks_entries(object: &[u8]) -> bool {
     memchr::memmem::find(object, br#""lacks_entries":true"#).is_some()
+}
+
+/// Whether the entries of this pin of an export bring public marks of their own.
+pub fn has_entry_marks(object: &[u8]) -> bool {
+    memchr::memmem::find(object, br#""entry_marks":true"#).is_some()
 }
 
 /// Whether this pin of an export has content that was private or in Removed.

@@ -23,7 +23,11 @@ fn pin_root(cluster: &Cluster, place: &str, flags: &[&str]) -> Folder {
 
 /// Returns the request's id.
 pub(super) fn request(board: &Peer, cid: &str) -> String {
-    let body = serde_json::json!({ "cid": cid }).to_string();
+    request_with(board, cid, &serde_json::json!({}))
+}
+
+pub(super) fn request_with(board: &Peer, cid: &str, meta: &serde_json::Value) -> String {
+    let body = serde_json::json!({ "cid": cid, "meta": meta }).to_string();
     let answer = send(board.pinning(), "POST", "/pins", &[], Some(body.as_bytes())).expect("an answer");
     let request: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
     request["requestid"].as_str().expect("an id").to_owned()

@@ -5,7 +5,7 @@ use super::ended_marks::{assert_withheld, mark, public_board};
 use super::gateway::home;
 use super::half_imported::edited;
 use super::restoring::{catch_up, status};
-use crate::support::cluster::{ok, run, Cluster};
+use crate::support::cluster::{cid_of, ok, run, Cluster};
 use crate::support::files::becomes;
 use crate::support::logins::PASSWORD;
 use serde_json::{json, Value};
@@ -54,6 +54,20 @@ fn the_plain_pins_of_private_and_removed_files_are_not_shared() {
         assert_eq!(common.each_ref().map(|cid| status(board, cid)), [200; 2], "{file:?}");
         assert_eq!(withheld.each_ref().map(|cid| status(board, cid)), [404; 5], "{file:?}");
     }
+}
+
+#[test]
+fn an_import_names_no_mark_for_a_line_that_it_refuses() {
+    let cluster = Cluster::of(1);
+    let line = |n, expiry| json!({ "cid": cid_of(n), "withheld": true, "expire_at": expiry });
+    let list = format!("{}\n{}\n", line(1, "2001-01-01T00:00:00Z"), line(2, "2101-01-01T00:00:00Z"));
+    let report =
+        String::from_utf8(cluster.peers[0].fed(&["pin", "import", "-"], list.as_bytes()).stdout).unwrap();
+    assert_eq!(
+        [1, 2].map(|n| report.contains(&format!("{} gets a private mark", cid_of(n)))),
+        [false, true],
+        "{report}"
+    );
 }
 
 #[test]
@@ -192,5 +206,29 @@ fn the_pin_of_a_refused_file_gets_its_mark_although_removed_has_a_copy() {
         board.runs("quota bea 1B");
         board.refuses(&["restore", "--accounts", &backup], "bea/file");
         assert_eq!(mark(board, &cid), "false", "{change}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_plain_pin_of_a_folder_gets_a_mark_if_its_private_file_is_refused_and_a_common_one_is_back() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    board.add_user("ann", &[]);
+    let trip = source.local("trip", &[("common", "one"), ("private", "two")]);
+    let folder = board.does(&["add", "-Qr", "--no-pin", &trip]);
+    board.runs(&format!("pin add {folder}; add -r {trip}; mv trip/private ann; backup --content {backup}"));
+    for (is_full, expected) in [(true, json!("false")), (false, json!(null))] {
+        let target = Cluster::of(1);
+        let board = &target.peers[0];
+        board.add_user("ann", &[]);
+        if is_full {
+            board.put("ann/other", "x");
+            board.runs("quota ann 1B");
+            board.refuses(&["restore", "--accounts", &backup], "ann/private");
+        } else {
+            board.does(&["restore", "--accounts", &backup]);
+        }
+        assert_eq!((board.read("trip/common"), mark(board, &folder)), ("one".to_owned(), expected));
     }
 }

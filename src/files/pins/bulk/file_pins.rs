@@ -10,7 +10,7 @@ use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::Result;
 use pinfold_peer::pins::check_expiry;
-use pinfold_state::tree::transfer::{lacks_entries, was_withheld, AWAITS_ENTRIES};
+use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, AWAITS_ENTRIES};
 use pinfold_state::tree::{Lookup as _, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup as _};
 use pinfold_state::Pin;
 
@@ -64,7 +64,10 @@ impl Importer {
         if !existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))? {
             self.files.for_import_claims().check_claim(&pin.cid, pin.mark())?;
         }
-        let was_public = pin.mark() == Some(true);
+        // If the entries with the mark do not come back, the end of the import would give it to their copies.
+        let is_left_to_entries = !self.options.is_public()
+            && matches!(entry, ListEntry::Object { bytes, .. } if has_entry_marks(bytes));
+        let was_public = pin.mark() == Some(true) && !is_left_to_entries;
         let claim = RestoreClaim { was_public, ..RestoreClaim::without_content(restore) };
         let planned = PlannedClaim {
             claim,
@@ -86,7 +89,13 @@ impl Importer {
         if pin.is_everywhere() {
             pin.allocations.clear();
         }
-        Ok(Some(ReadyPin { line: entry.line(), pin, new: existing.is_none(), claim: Some(claim) }))
+        Ok(Some(ReadyPin {
+            line: entry.line(),
+            pin,
+            new: existing.is_none(),
+            claim: Some(claim),
+            is_withheld: false,
+        }))
     }
 }
 

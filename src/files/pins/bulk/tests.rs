@@ -36,7 +36,8 @@ fn pin(n: u64, copies: i32, holders: &[PeerId]) -> Pin {
 
 /// Returns the kind of decision for a requested pin, and the pin with its holders.
 fn decide(requested: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) -> Result<(&'static str, Pin)> {
-    let ready = ReadyPin { line: 1, pin: requested, new: existing.is_none(), claim: None };
+    let ready =
+        ReadyPin { line: 1, pin: requested, new: existing.is_none(), claim: None, is_withheld: false };
     let settled = settle(ready, existing.cloned(), open, &PinOptions::default(), &candidates(all))?;
     Ok(match settled {
         PinDecision::Unchanged => ("unchanged", pin(0, -1, &[])),
@@ -120,13 +121,14 @@ fn a_direct_pin_does_not_replace_a_recursive_one() {
 
 #[test]
 fn a_command_takes_what_fits() {
-    let small: Vec<ReadyPin> =
-        (0..1_500).map(|n| ReadyPin { line: n, pin: pin(n, -1, &[]), new: true, claim: None }).collect();
+    let small: Vec<ReadyPin> = (0..1_500)
+        .map(|n| ReadyPin { line: n, pin: pin(n, -1, &[]), new: true, claim: None, is_withheld: false })
+        .collect();
     assert_eq!(fitting(&small), Command::MAX_BATCH);
     let large = |n| {
         let mut large = pin(n, -1, &[]);
         large.metadata = (0..15).map(|k| (format!("key{k}"), "v".repeat(4_000))).collect();
-        ReadyPin { line: n, pin: large, new: true, claim: None }
+        ReadyPin { line: n, pin: large, new: true, claim: None, is_withheld: false }
     };
     let large: Vec<ReadyPin> = (0..50).map(large).collect();
     let fits = fitting(&large);

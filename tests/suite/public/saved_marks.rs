@@ -1,0 +1,201 @@
+//! Each claim on a CID gets only its own mark back from a backup.
+
+use super::direct_folders::{end_request, request_with};
+use super::ended_marks::{mark, public_board};
+use crate::support::cluster::{ok, Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::public::Stranger;
+use serde_json::json;
+
+const REQUESTS: [&str; 4] = ["", "request", "public-request", "marked-request"];
+const PINS: [&str; 4] = ["", "pin", "private-pin", "public-pin"];
+const FILES: [&str; 4] = ["", "file", "public-file", "public-added"];
+
+fn is_public(claim: &str) -> bool {
+    claim.starts_with("public") || claim.starts_with("marked")
+}
+
+/// All combinations of claims on one CID of which some are public, each in the order in which they are made. A file's mark
+/// beside another public one is a stated limit.
+fn cases(requests: &[&str]) -> Vec<String> {
+    let mut cases = vec!["private-file,public-added".to_owned()];
+    for (request, pin) in requests.iter().flat_map(|request| PINS.map(|pin| (*request, pin))) {
+        for file in FILES.into_iter().filter(|file| is_public(file) != (is_public(request) || is_public(pin)))
+        {
+            cases.push(
+                Vec::from_iter([request, pin, file].into_iter().filter(|claim| !claim.is_empty())).join(","),
+            );
+        }
+    }
+    cases
+}
+
+struct Content {
+    case: String,
+    cid: String,
+    request: Option<String>,
+}
+
+fn make(board: &Peer, case: &str) -> Content {
+    let (cid, mut request) = (board.add_bytes(case, case, &["--no-pin"]), None);
+    let path = format!("files/{case}");
+    for claim in case.split(',') {
+        match claim {
+            "pin" => board.runs(&format!("pin add --ns {cid}")),
+            "public-pin" => board.runs(&format!("pin add --ns --public {cid}")),
+            "private-pin" => board.runs(&format!("pin add --ns --metadata pinfold.public=false {cid}")),
+            "request" | "marked-request" => request = Some(request_with(board, &cid, &json!({}))),
+            "public-request" => request = Some(request_with(board, &cid, &json!({"pinfold.public": "true"}))),
+            "public-added" | "public-file" => {
+                _ = board.add_bytes(case, case, &["--public", "--into", "files"])
+            }
+            "private-file" => _ = board.put(&format!("kept/{case}"), case),
+            _ => assert_eq!(claim, "file"),
+        }
+        match claim {
+            // Writing the same bytes makes an added entry ordinary, and keeps its mark.
+            "file" | "public-file" => assert_eq!(board.put(&path, case), cid),
+            "marked-request" => board.runs(&format!("public {cid}")),
+            "private-file" => board.runs(&format!("private {cid}")),
+            _ => {}
+        }
+    }
+    Content { case: case.to_owned(), cid, request }
+}
+
+fn saved(cases: &[impl AsRef<str>]) -> (Cluster, String, Vec<Content>) {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    board.runs("mkdir files; mkdir kept");
+    let contents = cases.iter().map(|case| make(board, case.as_ref())).collect();
+    board.runs(&format!("backup --content {backup}"));
+    (source, backup, contents)
+}
+
+/// Ends the claims kind by kind. Strangers must get a CID for as long as it has a public claim.
+fn end_claims(board: &Peer, stranger: &Stranger, contents: &[Content], order: &[&str]) {
+    for step in 0..=order.len() {
+        let has_ended = |claim: &str| {
+            claim != "private-file"
+                && order[..step].iter().any(|kind| claim.replace("added", "file").ends_with(kind))
+        };
+        let cases = |is_wanted: &dyn Fn(&Content) -> bool| {
+            Vec::from_iter(contents.iter().filter(|content| is_wanted(content)).map(|content| &content.case))
+        };
+        let expected =
+            cases(&|content| content.case.split(',').any(|claim| is_public(claim) && !has_ended(claim)));
+        becomes((&order[..step], expected), || {
+            (&order[..step], cases(&|content| stranger.gets(&content.cid)))
+        });
+        let Some(&kind) = order.get(step) else { break };
+        if kind == "file" {
+            board.runs("rm files; removed --empty");
+        }
+        for content in contents.iter().filter(|content| kind != "file" && content.case.contains(kind)) {
+            // The id of a plain pin is its CID.
+            end_request(
+                board,
+                content.request.as_ref().filter(|_| kind == "request").unwrap_or(&content.cid),
+            );
+        }
+    }
+    for content in contents.iter().filter(|content| content.case.contains("private")) {
+        if !order.contains(&"pin") || !content.case.contains("pin") {
+            becomes((&content.case, json!("false")), || (&content.case, mark(board, &content.cid)));
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restored_cid_is_public_for_as_long_as_its_public_claim_lasts() {
+    let (_source, backup, contents) = saved(&cases(&REQUESTS));
+    for order in [["file", "request"].as_slice(), &["request", "file", "pin"]] {
+        let (cluster, stranger) = public_board("--marked");
+        cluster.peers[0].runs(&format!("restore --accounts {backup}"));
+        end_claims(&cluster.peers[0], &stranger, &contents, order);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_imported_cid_is_public_for_as_long_as_its_public_claim_lasts() {
+    let (mut cluster, stranger) = public_board("--marked");
+    // An import makes plain pins of requests.
+    let (_source, backup, contents) = saved(&cases(&[""]));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    let board = &mut cluster.peers[0];
+    for content in &contents {
+        board.add_bytes(&content.case, &content.case, &["--no-pin"]);
+    }
+    board.runs(&format!("pin import {list}"));
+    end_claims(board, &stranger, &contents, &["file"]);
+
+    board.stop();
+    let report = board.ctl(&["state", "import", "-f", &list]);
+    assert!(
+        report.status.success() && !String::from_utf8_lossy(&report.stderr).contains("entry_marks"),
+        "{report:?}"
+    );
+    board.start(&["daemon"]);
+    let stranger = Stranger::at(&board.go_public("--marked"));
+    end_claims(board, &stranger, &contents, &["file"]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_marks_of_other_claims_come_back_only_with_the_accounts_and_only_once() {
+    let (_source, backup, contents) = saved(&["pin,public-file", "pin,public-added", "pin,public-request"]);
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    let end_others = || {
+        board.runs("rm files; removed --empty");
+        end_request(board, contents[2].request.as_ref().unwrap());
+    };
+    let marks = || Vec::from_iter(contents.iter().map(|content| mark(board, &content.cid)));
+    for (flag, expected, has_ended) in [
+        ("--no-accounts", json!(null), false),
+        ("--accounts", json!("true"), false),
+        ("--accounts", json!(null), true),
+    ] {
+        let output = board.ctl(&["restore", flag, &backup]);
+        let report = String::from_utf8_lossy(&output.stderr).into_owned();
+        ok(output);
+        assert_eq!(marks(), vec![expected; 3], "{flag}");
+        assert_eq!(report.contains("the public marks of 3 pins have ended"), has_ended, "{report}");
+        end_others();
+        becomes(vec![json!(null); 3], marks);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_mark_of_an_added_entry_that_is_refused_does_not_pass_to_its_copy() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    board.runs("mkdir site");
+    let cid = board.add_bytes("added", "content", &["--public", "--into", "site"]);
+    board.put("copy", "content");
+    board.runs(&format!("backup --content {backup}"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    for command in [["restore", "--accounts", &backup], ["pin", "import", &list]] {
+        let cluster = Cluster::of(1);
+        let board = &cluster.peers[0];
+        board.runs("mkdir site; quota site 1B");
+        board.refuses(&command, "site/added");
+        assert_eq!(board.names(""), ["copy", "site"]);
+        assert_eq!(mark(board, &cid), json!(null), "{command:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_gets_no_mark_in_a_folder_that_is_restricted_by_now() {
+    let (source, backup, contents) = saved(&["pin,public-file"]);
+    let board = &source.peers[0];
+    board.add_user("ann", &[]);
+    board.runs("rm files/pin,public-file; removed --empty; access files --owner ann");
+    board.runs(&format!("pin import {backup}/pinset-000001.ndjson"));
+    assert_eq!(board.names("files"), ["pin,public-file"]);
+    assert_eq!(mark(board, &contents[0].cid), json!(null));
+}
