@@ -32,7 +32,7 @@ use pinfold_peer::timers::Timers;
 
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{RestoreId, RestoreLookup as _, StoredCid};
-use pinfold_state::{Command, Pin, PinMode, RequestChange, RequestId};
+use pinfold_state::{ClaimShares, Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -411,8 +411,10 @@ async fn complete(
         return Ok(());
     }
     let opens_more = line.pin.is_first_block_only() && !stored.is_first_block_only();
-    // A plain pin would get the mark of the requests, and keep it when they have ended.
-    let is_for_others = line.awaits_requests && !now.only_requested;
+    // Another claim would get the mark of a request, and keep it when that has ended.
+    let shares = ClaimShares::of(&service.local.tree(), &now)?;
+    let has_other_requests = line.pin.has_public_request() && now.requests.len() > 1;
+    let is_for_others = line.awaits_requests && (shares.pin.or(shares.files).is_some() || has_other_requests);
     if !line.is_for_files && !opens_more && !is_for_others {
         files.mark_pin(cid, true).await?;
     } else if line.is_for_files && service.local.tree().restore_claim(&cid)?.is_none() {

@@ -6,10 +6,14 @@ use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
+use pinfold_base::types::PUBLIC_KEY;
 use pinfold_base::Result;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
-use pinfold_state::tree::{publicity, NodePath, RestoreLookup as _, StoredCid};
+use pinfold_state::tree::transfer::EntryRecord;
+use pinfold_state::tree::{
+    publicity, saved_marks, Claim, EntryId, Lookup as _, Node, NodePath, Op, RestoreLookup as _, StoredCid,
+};
 use pinfold_state::{Pin, PinReader};
 
 /// How many marks are committed concurrently.
@@ -22,13 +26,15 @@ impl Files {
         self.principal.check_admin("publish")?;
         let files = self.clone();
         let marked = runtime::unblock(move || files.those_to_mark(pins)).await?;
-        let count = marked.len() as u64;
-        if count == 0 {
-            return Ok(());
-        }
         self.mark_all(marked.clone(), true).await?;
-        self.audit(&format!("marked {} as public", counted(count, "restored pin"))).await;
+        self.audit_marks(marked.len()).await;
         self.settle_sharing(marked.iter().map(mark_id)).await
+    }
+
+    async fn audit_marks(&self, count: usize) {
+        if count > 0 {
+            self.audit(&format!("marked {} as public", counted(count as u64, "restored pin"))).await;
+        }
     }
 
     /// Blocks.
@@ -81,6 +87,56 @@ impl Files {
 }
 
 impl TreeMerge {
+    /// Call this for the entry `id` that stands for a saved one. Returns the operations that go with its own public mark.
+    pub(super) fn note_mark(&mut self, id: EntryId, record: &EntryRecord) -> Result<Vec<Op>> {
+        let Some(cid) = record.marked_cid() else { return Ok(Vec::new()) };
+        self.marked_files.extend((record.mark == Some(true)).then_some((id, cid)));
+        self.files.tree.noting_shared(record.is_added_as_public().then(|| mark_id(&cid)))
+    }
+
+    /// Gives an entry that is here already the public mark that the line of a plain pin or of requests has lacked. An import
+    /// does not, since its list may be this cluster's own, whose mark has ended.
+    #[boxed]
+    pub(super) async fn mark_present(&mut self, present: &Node, record: &EntryRecord) -> Result<()> {
+        let is_restore = self.rules.shared.is_some() && !self.rules.dry_run;
+        let cid = record.marked_cid().filter(|cid| is_restore && present.own_pin() == Some(*cid));
+        let pin = cid.map_or(Ok(None), |cid| self.files.service.local.find(&cid))?;
+        let Some(pin) = pin.filter(Pin::has_open_claim) else { return Ok(()) };
+        let mut ops = self.note_mark(present.id, record)?;
+        let is_to_mark = record.is_added_as_public() && pin.mark().is_none();
+        if let Some(added) = present.terms.claim.added().filter(|_| is_to_mark) {
+            let mut added = Box::new(added.clone());
+            added.metadata.insert(PUBLIC_KEY.to_owned(), true.to_string());
+            ops.push(Op::Claim(present.id, Claim::Added(added)));
+        }
+        self.queue.push(ops, None).await
+    }
+
+    /// Marks the files that were public beside a plain pin or a request, if they are back whole in a common folder and their
+    /// CID has no mark. Either way, no later restore does.
+    #[boxed]
+    pub(super) async fn mark_files(&mut self) -> Result<()> {
+        if self.rules.dry_run {
+            return Ok(());
+        }
+        let (files, mut count) = (&self.files, 0);
+        let (tree, mirroring) = (&files.tree, files.tree.mirroring()?);
+        for (id, cid) in &self.marked_files {
+            let Some(path) = tree.path_to(*id)? else { continue };
+            if !publicity::is_whole_and_common(&path, cid, tree, &mirroring)? {
+                continue;
+            }
+            let mut ops = tree.noting_shared([mark_id(cid)])?;
+            if files.service.local.find(cid)?.is_some_and(|pin| pin.mark().is_none()) {
+                ops.extend(saved_marks::marking_files(cid, true, tree)?);
+                count += 1;
+            }
+            files.commit(ops).await?;
+        }
+        files.audit_marks(count).await;
+        Ok(())
+    }
+
     /// Gives a private mark to the plain pins and requests of private files that have not come back, and so cannot withhold
     /// them. A damaged list hides common files too, and its import stays unfinished.
     #[boxed]

@@ -194,6 +194,8 @@ struct TreeMerge {
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
     forecast: forecast::QuotaForecast,
     list_pins: list_pins::ListPins,
+    /// The entries that get a public mark at the end, with their saved CIDs.
+    marked_files: Vec<(EntryId, Cid)>,
     /// How many records of files have been read.
     files_read: u64,
     is_damaged: bool,
@@ -224,6 +226,7 @@ impl Files {
             moves: Vec::new(),
             forecast: forecast::QuotaForecast::default(),
             list_pins: HashMap::new(),
+            marked_files: Vec::new(),
             files_read: 0,
             is_damaged: false,
         });
@@ -422,6 +425,7 @@ impl TreeMerge {
             {
                 self.moves.push((twin.id, std::mem::take(&mut saved.record.moves)));
             }
+            self.mark_present(&twin, &saved.record).await?;
             return self.complete(&twin, &saved, level).await;
         }
         if elsewhere.is_some() || saved.is_ancestor {
@@ -542,9 +546,7 @@ impl TreeMerge {
             && self.files.tree.speaks(version::UNFINISHED_FOLDERS)?;
         ops.extend((is_unfinished || finishes_last).then_some(Op::Unfinished(entry.id, true)));
         ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
-        if let Some(cid) = record.marked_cid() {
-            ops.extend(self.files.tree.noting_shared([mark_id(&cid)])?);
-        }
+        ops.extend(self.note_mark(entry.id, record)?);
         self.queue.place((to, name), entry, ops, change).await?;
         rebuilds |= self.level().is_removed;
         Ok(Destination {
@@ -695,6 +697,7 @@ impl TreeMerge {
         self.queue.flush().await?;
         self.withhold_failed_pins().await?;
         let released = if is_whole { Box::pin(self.settle_list_pins()).await? } else { 0 };
+        self.mark_files().await?;
         let mut moves = std::mem::take(&mut self.moves);
         for former in moves.iter_mut().flat_map(|(_, places)| places) {
             former.folder = self.present_id(former.folder);

@@ -11,7 +11,8 @@ use pinfold_base::{runtime, Error, Result};
 use pinfold_state::roster::Token;
 use pinfold_state::tree::{
     deleted_files, publicity, unfinished_folders, EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim,
-    RestoreId, RestoreLookup as _, RestoreStep, StoredCid, Tree, UnfinishedRestore, MAX_HIDDEN,
+    RestoreId, RestoreLookup as _, RestoreStep, StoredCid, Tree, UnfinishedRestore, MAX_HIDDEN, REMOVED,
+    ROOT,
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
@@ -104,20 +105,21 @@ impl Files {
     /// Ends a failed import that has no claim. It expires otherwise, so a failure is only logged.
     #[boxed]
     pub async fn forget_empty_restore(&self, id: RestoreId) {
-        if let Err(error) = self.end_if_empty(id, |_| Ok(false)).await {
+        if let Err(error) = self.end_if_empty(id, &[ROOT]).await {
             log::debug!(target: "cluster", "a failed import stays listed as unfinished: {error}");
         }
     }
 
-    /// Ends a restore if it has no claim, and all of the hidden pins are safe without it.
-    async fn end_if_empty(&self, id: RestoreId, is_safe: impl Fn(&Cid) -> Result<bool>) -> Result<()> {
+    /// Ends a restore if it has no claim, and each hidden pin has a private file in these `areas` that withholds it.
+    async fn end_if_empty(&self, id: RestoreId, areas: &'static [EntryId]) -> Result<()> {
         self.principal.check_admin("end a restore")?;
         let is_empty = self.tree.restores()?.iter().any(|(known, restore)| *known == id && restore.pins == 0);
         if !is_empty {
             return Ok(());
         }
         for cid in self.hidden_pins().await? {
-            if !is_safe(&cid)? {
+            let tree = self.tree.clone();
+            if !runtime::unblock(move || publicity::has_private_file(&cid, areas, &tree)).await? {
                 return Ok(());
             }
         }
@@ -178,7 +180,7 @@ impl Files {
             refusals.extend(self.commit_each(batch.take(), sizes).await?);
         }
         for id in superseded {
-            self.end_if_empty(id, |_| Ok(false)).await?;
+            self.end_if_empty(id, &[ROOT]).await?;
             // It still withholds pins, whose files this run may bring back.
             let left =
                 self.tree.restores()?.into_iter().find(|(known, restore)| *known == id && restore.pins == 0);
@@ -191,7 +193,7 @@ impl Files {
     async fn end_superseded(&self) -> Result<()> {
         for (id, restore) in self.tree.restores()? {
             if self.tree.was_shared_again(superseded_id(id, &restore))? {
-                self.end_if_empty(id, |cid| publicity::has_removed_private_file(cid, &self.tree)).await?;
+                self.end_if_empty(id, &[ROOT, REMOVED]).await?;
             }
         }
         Ok(())

@@ -478,6 +478,9 @@ impl FileService {
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
                 let mut kept = keep_existing(old, &pin);
+                if old.only_requested && matches!(entry, ListEntry::Object { .. }) {
+                    overrides::describe_new_pin(&mut kept, &pin);
+                }
                 // These lists are of what was kept elsewhere, which must not end sooner here.
                 if options.spares_entries && !kept.expire_at.is_zero() {
                     kept.expire_at = kept.expire_at.max(pin.expire_at);
@@ -499,7 +502,7 @@ impl FileService {
                     checked.summary.unchanged += 1;
                     continue;
                 }
-                if pin == kept {
+                if pin == kept && pin.factors() == old.factors() {
                     drafted.insert(cid, checked.ready.len());
                     checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
                     continue;

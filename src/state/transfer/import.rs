@@ -7,7 +7,7 @@
 //! its [`ImportReport`].
 
 use super::leaks::LeakDetector;
-use crate::tree::transfer::{is_only_linked, pin_in, records_in};
+use crate::tree::transfer::{has_entry_marks, is_only_linked, pin_in, records_in};
 use crate::Pin;
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -210,6 +210,7 @@ impl<R: Read> PinImport<R> {
     }
 
     fn pin(&mut self, entry: ListEntry) -> Result<Option<Pin>> {
+        let mut has_marked_entries = false;
         let fields = match entry {
             ListEntry::Bad { why, .. } => return Err(Error::invalid(why)),
             ListEntry::Note { line, text } => {
@@ -227,6 +228,7 @@ impl<R: Read> PinImport<R> {
                             .context("keeping the file tree in a temporary file")?;
                     }
                     let own = pin_in(&bytes);
+                    has_marked_entries = has_entry_marks(own);
                     let is_repeated = own.len() < bytes.len()
                         && std::mem::replace(&mut self.tree_carrier, own.to_vec()) == own;
                     if is_repeated || is_only_linked(&bytes) {
@@ -242,8 +244,13 @@ impl<R: Read> PinImport<R> {
                 })?
             }
         };
+        let is_plain = fields.get("onlyrequested") != Some(&Value::Bool(true));
         let Some(mut pin) = self.options.pin(fields)? else { return Ok(None) };
         must_be_content(&pin.cid)?;
+        // Added entries bring that mark themselves, and their copies must not get it.
+        if has_marked_entries && !is_plain && pin.requests.is_empty() {
+            pin.set_mark(pin.private_mark());
+        }
         if let Some(keep) = &self.options.keep_holders {
             let before = pin.allocations.len();
             pin.allocations.retain(|holder| keep.contains(holder));

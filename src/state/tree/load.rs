@@ -1,7 +1,9 @@
 //! Builds the tree of an export in a state that has its pins and no tree yet, for `state import`.
 
 use super::transfer::EntryRecord;
-use super::{EntryId, EntrySetting, FormerPlace, Lookup as _, Op, OpBatch, StoredCid, Tree, REMOVED, ROOT};
+use super::{
+    saved_marks, EntryId, EntrySetting, FormerPlace, Lookup as _, Op, OpBatch, StoredCid, Tree, REMOVED, ROOT,
+};
 use crate::Command;
 use cid::Cid;
 use pinfold_base::error::Result;
@@ -44,9 +46,12 @@ impl TreeLoader {
         } else {
             return Ok(None);
         };
-        self.batch.push(
-            [vec![first], record.terms(&self.tree)?, record.handovers_of_saved_pins(&self.tree)?].concat(),
-        );
+        let mut ops =
+            [vec![first], record.terms(&self.tree)?, record.handovers_of_saved_pins(&self.tree)?].concat();
+        if let Some(cid) = record.entry.own_pin().filter(|_| record.mark == Some(true)) {
+            ops.extend(saved_marks::marking_files(&cid, true, &self.tree)?);
+        }
+        self.batch.push(ops);
         self.moves.extend((!record.moves.is_empty()).then_some((id, record.moves)));
         if !self.batch.is_full() {
             return Ok(None);

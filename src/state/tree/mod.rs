@@ -75,7 +75,7 @@ mod release;
 mod restore;
 mod retention;
 mod rows;
-mod saved_marks;
+pub mod saved_marks;
 mod succession;
 #[cfg(test)]
 pub(super) mod tests;

@@ -2,8 +2,8 @@
 
 use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::{
-    deleted_files, direct_pins, is_common, unfinished_folders, Lookup as _, NodePath, RestoreLookup as _,
-    StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
+    deleted_files, direct_pins, is_common, unfinished_folders, EntryId, Lookup as _, NodePath,
+    RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, ROOT,
 };
 use crate::roster::Roster;
 use crate::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader};
@@ -42,10 +42,10 @@ pub(super) fn private_mark_of_claims(pin: &Pin, shares: &ClaimShares, tree: &Tre
 
 /// Whether a pin would be shared if no restore hid its content as that of a private file.
 pub fn depends_on_hiding(pin: &Pin, tree: &Tree) -> Result<bool> {
-    // A common file of a folder says nothing of the folder's other files.
+    // One file of a folder says nothing of the folder's other files.
     let decides = |path: NodePath| {
         let is_whole = path.node.cid() == Some(pin.cid) || path.node.preview == Some(StoredCid(pin.cid));
-        Ok(path.area() == ROOT && (is_whole || !is_common(path.access())))
+        Ok(path.area() == ROOT && is_whole)
     };
     Ok(pin.has_open_claim()
         && tree.is_hidden_by_restore(&pin.cid)?
@@ -53,10 +53,12 @@ pub fn depends_on_hiding(pin: &Pin, tree: &Tree) -> Result<bool> {
         && !tree.any_user(&pin.cid, decides)?)
 }
 
-/// Whether a private file in Removed needs a pin, and withholds it for as long as it stays there.
-pub fn has_removed_private_file(cid: &Cid, tree: &Tree) -> Result<bool> {
+/// Whether a private file in one of these areas needs a pin, and withholds it for as long as it stays there.
+pub fn has_private_file(cid: &Cid, areas: &[EntryId], tree: &Tree) -> Result<bool> {
     tree.any_user(cid, |path| {
-        Ok(path.area() == REMOVED && path.remnant().is_none() && !is_common(tree.access(&path)?.as_ref()))
+        Ok(areas.contains(&path.area())
+            && path.remnant().is_none()
+            && !is_common(tree.access(&path)?.as_ref()))
     })
 }
 

@@ -1,9 +1,10 @@
-//! Where an export puts the public marks of a CID. The record shows one mark for all claims, but each claim has to get only its
+//! Where an export puts the marks of a CID. The record shows one mark for all claims, but each claim has to get only its
 //! own back. All calls block.
 
 use super::mirrors::MirrorLookup as _;
-use super::{publicity, Lookup as _, Node, Tree};
-use crate::{ClaimShare, ClaimShares, Pin, PinReader};
+use super::{publicity, Entry, Lookup as _, Op, Tree};
+use crate::{mark_in, ClaimShare, ClaimShares, Pin, PinReader};
+use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::types::PUBLIC_KEY;
 
@@ -24,8 +25,11 @@ pub(super) fn mark_line(line: &mut Pin, record: &Pin, tree: &Tree) -> Result<boo
         return Ok(!is_marked(shares.files));
     }
     let is_public = if shares.pin.is_some() {
-        for request in line.requests.iter_mut().filter(|_| is_marked(shares.requests)) {
-            request.metadata.insert(PUBLIC_KEY.to_owned(), true.to_string());
+        if let Some(of_all) = shares.requests.and_then(|requests| requests.public) {
+            for request in &mut line.requests {
+                let own = mark_in(&request.metadata).unwrap_or(false);
+                request.metadata.insert(PUBLIC_KEY.to_owned(), (own || of_all).to_string());
+            }
         }
         is_marked(shares.pin)
     } else {
@@ -35,15 +39,29 @@ pub(super) fn mark_line(line: &mut Pin, record: &Pin, tree: &Tree) -> Result<boo
     publicity::has_public_entry(record, &shares, tree)
 }
 
-/// Whether a common entry has the public mark of its pin's files, which the line of a plain pin or of requests lacks.
-pub(super) fn is_marked_beside_pin(node: &Node, tree: &Tree) -> Result<bool> {
-    let pin = node.own_pin().map_or(Ok(None), |cid| PinReader::new(tree.0.clone()).get(&cid))?;
-    let Some(pin) = pin.filter(|pin| pin.mark() == Some(true) && pin.has_open_claim()) else {
-        return Ok(false);
-    };
-    if ClaimShares::of(tree, &pin)?.files.is_none_or(|files| files.public != Some(true)) {
-        return Ok(false);
+/// The mark that an entry saves for the files of its pin. A private one must not depend on the pin's line, which does not
+/// change a CID that has a mark. A public one is on that line, unless the line stands for a plain pin or for requests.
+pub(super) fn mark_of_entry(entry: &Entry, tree: &Tree) -> Result<Option<bool>> {
+    let pin = entry.keeper.map_or(Ok(None), |keeper| PinReader::new(tree.0.clone()).get(&keeper.0))?;
+    let Some(pin) = pin.filter(|pin| pin.mark().is_some()) else { return Ok(None) };
+    let mark = ClaimShares::of(tree, &pin)?.files.and_then(|files| files.public);
+    if mark != Some(true) || !pin.has_open_claim() {
+        return Ok(mark.filter(|public| !public));
     }
-    let Some(path) = tree.path_to(node.id)? else { return Ok(false) };
-    publicity::is_whole_and_common(&path, &pin.cid, tree, &tree.mirroring()?)
+    let Some(path) = tree.path_to(entry.id)? else { return Ok(None) };
+    Ok(publicity::is_whole_and_common(&path, &pin.cid, tree, &tree.mirroring()?)?.then_some(true))
+}
+
+/// The operation that marks the files of a pin and none of its other claims. There is none if the files have a mark.
+pub fn marking_files(cid: &Cid, public: bool, tree: &Tree) -> Result<Option<Op>> {
+    let Some(record) = PinReader::new(tree.0.clone()).get(cid)? else { return Ok(None) };
+    let files = ClaimShares::of(tree, &record)?
+        .files
+        .unwrap_or(ClaimShare { copies: record.factors(), public: None });
+    if files.public.is_some() {
+        return Ok(None);
+    }
+    let mut pin = Pin { allocations: record.allocations, ..Pin::new(*cid, record.timestamp) };
+    ClaimShare { public: Some(public), ..files }.describe(&mut pin);
+    Ok(Some(Op::Keep(pin.encode())))
 }

@@ -5,15 +5,15 @@
 //! run out first, the last one is repeated.
 
 use super::{
-    deleted_files, direct_pins, publicity, saved_marks, unfinished_folders, AddedClaim, Claim,
-    DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
-    RestoreLookup as _, Retention, StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
+    deleted_files, direct_pins, publicity, saved_marks, unfinished_folders, Claim, DormantSettings, Entry,
+    EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention,
+    StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
 };
 use crate::{mark_in, Pin, PinMode, PinReader};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::{json, PinJson, PUBLIC_KEY};
+use pinfold_base::types::{json, PinJson};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, Read as _};
 
@@ -56,25 +56,27 @@ pub struct EntryRecord {
     /// It is a folder that [may lack files](deleted_files::may_be_missing).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub half_restored: bool,
-    /// It has a [public mark](saved_marks::is_marked_beside_pin) that the line of its pin lacks.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    public: bool,
+    /// The [mark of its pin's files](saved_marks::mark_of_entry).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mark: Option<bool>,
     /// Where it was before it was moved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<FormerPlace>,
 }
 
 impl EntryRecord {
+    pub fn is_added_as_public(&self) -> bool {
+        self.claim.added().is_some_and(|added| mark_in(&added.metadata) == Some(true))
+    }
+
     /// The CID to which it brings a public mark.
     pub fn marked_cid(&self) -> Option<Cid> {
-        let is_added_as_public =
-            self.claim.added().is_some_and(|added| mark_in(&added.metadata) == Some(true));
-        self.entry.cid().filter(|_| self.public || is_added_as_public)
+        self.entry.cid().filter(|_| self.mark == Some(true) || self.is_added_as_public())
     }
 
     /// Removes that mark.
     pub fn unmark(&mut self) {
-        self.public = false;
+        self.mark.take_if(|public| *public);
         if let Claim::Added(added) = &mut self.claim {
             added.unmark();
         }
@@ -124,11 +126,9 @@ impl EntryRecord {
         }
         if tree.has_claims()? {
             ops.extend(self.min_boards.map(|count| Op::Set(id, EntrySetting::MinBoards(Some(count)))));
-            if self.public && self.entry.own_pin().is_some() {
-                // An added entry leaves its mark to the files when it becomes ordinary, unless its folder is restricted.
-                let metadata = [(PUBLIC_KEY.to_owned(), true.to_string())].into();
-                let marked = Claim::Added(Box::new(AddedClaim { metadata, ..AddedClaim::default() }));
-                ops.extend([Op::Claim(id, marked), Op::Claim(id, Claim::Ordinary)]);
+            // A public mark depends on where the entry ends up.
+            if let Some(keeper) = self.entry.keeper.filter(|_| self.mark == Some(false)) {
+                ops.extend(saved_marks::marking_files(&keeper.0, false, tree)?);
             }
             if matches!(self.claim, Claim::Added(_) | Claim::Unrecorded) && self.entry.own_pin().is_some() {
                 ops.push(Op::Claim(id, self.claim.clone()));
@@ -311,8 +311,8 @@ impl Tree {
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
-            let public = saved_marks::is_marked_beside_pin(&node, &tree)?;
             let mut entry = tree.with_present_keeper(*node.entry)?;
+            let mark = saved_marks::mark_of_entry(&entry, &tree)?;
             if node.folder == REMOVED {
                 waiting_pin = tree.waiting_pin(&entry)?;
             }
@@ -382,7 +382,7 @@ impl Tree {
                 stay,
                 remnant,
                 dormant,
-                public,
+                mark,
                 moves,
             })
         })

@@ -16,9 +16,9 @@ fn is_public(claim: &str) -> bool {
 }
 
 /// All combinations of claims on one CID of which some are public, each in the order in which they are made. A file's mark
-/// beside another public one is a stated limit.
+/// beside another public one stays off, and so does that of an ordinary file beside a private one.
 fn cases(requests: &[&str]) -> Vec<String> {
-    let mut cases = vec!["private-file,public-added".to_owned()];
+    let mut cases = Vec::from(["private-file,public-added", "private-file,public-pin"].map(str::to_owned));
     for (request, pin) in requests.iter().flat_map(|request| PINS.map(|pin| (*request, pin))) {
         for file in FILES.into_iter().filter(|file| is_public(file) != (is_public(request) || is_public(pin)))
         {
@@ -27,6 +27,7 @@ fn cases(requests: &[&str]) -> Vec<String> {
             );
         }
     }
+    cases.retain(|case| !case.ends_with("private-pin,public-file"));
     cases
 }
 
@@ -72,7 +73,8 @@ fn saved(cases: &[impl AsRef<str>]) -> (Cluster, String, Vec<Content>) {
     (source, backup, contents)
 }
 
-/// Ends the claims kind by kind. Strangers must get a CID for as long as it has a public claim.
+/// Ends the claims kind by kind. Strangers must get a CID for as long as it has a public claim, and a private mark must
+/// show after that.
 fn end_claims(board: &Peer, stranger: &Stranger, contents: &[Content], order: &[&str]) {
     for step in 0..=order.len() {
         let has_ended = |claim: &str| {
@@ -87,6 +89,12 @@ fn end_claims(board: &Peer, stranger: &Stranger, contents: &[Content], order: &[
         becomes((&order[..step], expected), || {
             (&order[..step], cases(&|content| stranger.gets(&content.cid)))
         });
+        for content in contents {
+            let left = Vec::from_iter(content.case.split(',').filter(|claim| !has_ended(claim)));
+            if left.iter().any(|claim| claim.starts_with("private")) && !left.into_iter().any(is_public) {
+                becomes((&content.case, json!("false")), || (&content.case, mark(board, &content.cid)));
+            }
+        }
         let Some(&kind) = order.get(step) else { break };
         if kind == "file" {
             board.runs("rm files; removed --empty");
@@ -97,11 +105,6 @@ fn end_claims(board: &Peer, stranger: &Stranger, contents: &[Content], order: &[
                 board,
                 content.request.as_ref().filter(|_| kind == "request").unwrap_or(&content.cid),
             );
-        }
-    }
-    for content in contents.iter().filter(|content| content.case.contains("private")) {
-        if !order.contains(&"pin") || !content.case.contains("pin") {
-            becomes((&content.case, json!("false")), || (&content.case, mark(board, &content.cid)));
         }
     }
 }
@@ -129,7 +132,7 @@ fn an_imported_cid_is_public_for_as_long_as_its_public_claim_lasts() {
         board.add_bytes(&content.case, &content.case, &["--no-pin"]);
     }
     board.runs(&format!("pin import {list}"));
-    end_claims(board, &stranger, &contents, &["file"]);
+    end_claims(board, &stranger, &contents, &["file", "pin"]);
 
     board.stop();
     let report = board.ctl(&["state", "import", "-f", &list]);
@@ -139,7 +142,7 @@ fn an_imported_cid_is_public_for_as_long_as_its_public_claim_lasts() {
     );
     board.start(&["daemon"]);
     let stranger = Stranger::at(&board.go_public("--marked"));
-    end_claims(board, &stranger, &contents, &["file"]);
+    end_claims(board, &stranger, &contents, &["file", "pin"]);
 }
 
 #[test]
@@ -190,12 +193,127 @@ fn the_mark_of_an_added_entry_that_is_refused_does_not_pass_to_its_copy() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_file_gets_no_mark_in_a_folder_that_is_restricted_by_now() {
+fn neither_a_file_nor_its_copy_gets_a_mark_if_its_folder_is_restricted_by_now() {
     let (source, backup, contents) = saved(&["pin,public-file"]);
     let board = &source.peers[0];
     board.add_user("ann", &[]);
     board.runs("rm files/pin,public-file; removed --empty; access files --owner ann");
+    board.put("copy", "pin,public-file");
     board.runs(&format!("pin import {backup}/pinset-000001.ndjson"));
     assert_eq!(board.names("files"), ["pin,public-file"]);
     assert_eq!(mark(board, &contents[0].cid), json!(null));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_saved_mark_does_not_replace_a_private_one() {
+    let (_source, backup, contents) = saved(&["pin,public-file", "private-pin,public-file"]);
+    let Content { case, cid, .. } = &contents[0];
+    for command in
+        [format!("restore --accounts {backup}"), format!("pin import {backup}/pinset-000001.ndjson")]
+    {
+        let cluster = Cluster::of(1);
+        let board = &cluster.peers[0];
+        board.put("mine", case);
+        board.runs(&format!("private mine; {command}"));
+        assert_eq!(board.names("files").len(), 2);
+        assert_eq!([cid, &contents[1].cid].map(|cid| mark(board, cid)), ["false"; 2], "{command}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_mark_comes_back_beside_a_public_file() {
+    let (_source, backup, contents) = saved(&["private-pin", "private-file"]);
+    for command in [format!("restore {backup}"), format!("pin import {backup}/pinset-000001.ndjson")] {
+        let cluster = Cluster::of(1);
+        let board = &cluster.peers[0];
+        board.runs("mkdir mine");
+        board.runs(&format!("public {}", board.put("mine/ordinary", &contents[0].case)));
+        board.add_bytes("added", &contents[1].case, &["--public", "--into", "mine"]);
+        board.runs(&format!("{command}; rm mine; removed --empty"));
+        becomes(["false"; 2], || [0, 1].map(|at| mark(board, &contents[at].cid)));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_plain_pin_comes_back_with_its_settings_beside_a_file() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let cid = board.add_bytes("file", "content", &["--no-pin"]);
+    board.runs(&format!(
+        "pin add --name N --rmin 1 --rmax 5 --expire-in 9h --metadata a=b {cid}; backup --content {backup}"
+    ));
+    let settings = |board: &Peer| {
+        let pin = board.json("GET", &format!("/allocations/{cid}"));
+        ["name", "replication_factor_max", "expire_at", "metadata"].map(|field| pin[field].clone())
+    };
+    for command in [format!("restore {backup}"), format!("pin import {backup}/pinset-000001.ndjson")] {
+        let cluster = Cluster::of(1);
+        let other = &cluster.peers[0];
+        other.runs("mkdir mine; copies mine 1");
+        other.put("mine/file", "content");
+        other.runs(&command);
+        assert_eq!(settings(other), settings(board), "{command}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_mark_that_was_here_already_does_not_come_back_after_it_has_ended() {
+    let cases = ["pin,public-file", "pin,public-added"];
+    let (_source, backup, _) = saved(&cases);
+    let (cluster, _, contents) = saved(&cases);
+    let board = &cluster.peers[0];
+    board.runs(&format!("restore {backup}; private files; restore {backup}"));
+    assert!(contents.iter().all(|content| mark(board, &content.cid) != "true"));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_second_restore_with_the_accounts_marks_the_files_that_were_public_and_no_others() {
+    let (_source, backup, contents) = saved(&[
+        "pin,public-file",
+        "pin,public-added",
+        "request,public-file",
+        "public-request,file",
+        "marked-request,file",
+    ]);
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.runs(&format!("restore --no-accounts {backup}; restore --accounts {backup}"));
+    contents.iter().filter_map(|content| content.request.as_ref()).for_each(|id| end_request(board, id));
+    let marks = || Vec::from_iter(contents.iter().map(|content| mark(board, &content.cid) == "true"));
+    assert_eq!(marks(), [true, true, true, false, false]);
+    board.runs("rm files; removed --empty");
+    becomes([json!(null), json!(null)], || [0, 1].map(|at| mark(board, &contents[at].cid)));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_gets_its_mark_back_in_a_folder_that_everybody_may_read() {
+    let (source, _, contents) = saved(&["pin,public-file"]);
+    let (board, backup) = (&source.peers[0], source.local("later", &[]));
+    board.add_user("ann", &[]);
+    board.runs(&format!("access files --write ann --others read; backup --content {backup}"));
+    let other = Cluster::of(1);
+    other.peers[0].runs(&format!("restore {backup}"));
+    assert_eq!(mark(&other.peers[0], &contents[0].cid), "true");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn importing_the_state_gives_the_mark_of_an_added_entry_to_no_copy() {
+    let (mut source, _, contents) = saved(&["public-added"]);
+    let (backup, Content { case, cid, .. }) = (source.local("later", &[]), &contents[0]);
+    let board = &mut source.peers[0];
+    board.put("copy", case);
+    board.runs(&format!("backup {backup}"));
+    board.stop();
+    board.does(&["state", "import", "-f", &format!("{backup}/pinset-000001.ndjson")]);
+    board.start(&["daemon"]);
+    assert_eq!(mark(board, cid), "true");
+    board.runs("rm files; removed --empty");
+    becomes(json!(null), || mark(board, cid));
 }

@@ -211,13 +211,16 @@ fn the_pin_of_a_refused_file_gets_its_mark_although_removed_has_a_copy() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn the_plain_pin_of_a_folder_gets_a_mark_if_its_private_file_is_refused_and_a_common_one_is_back() {
+fn the_plain_pin_of_a_folder_gets_a_mark_if_its_private_file_is_refused_and_others_are_back() {
     let source = Cluster::of(1);
     let (board, backup) = (&source.peers[0], source.local("backup", &[]));
     board.add_user("ann", &[]);
-    let trip = source.local("trip", &[("common", "one"), ("private", "two")]);
+    board.add_user("bea", &[]);
+    let trip = source.local("trip", &[("common", "one"), ("private", "two"), ("other", "three")]);
     let folder = board.does(&["add", "-Qr", "--no-pin", &trip]);
-    board.runs(&format!("pin add {folder}; add -r {trip}; mv trip/private ann; backup --content {backup}"));
+    board.runs(&format!(
+        "pin add {folder}; add -r {trip}; mv trip/private ann; mv trip/other bea; backup --content {backup}"
+    ));
     for (is_full, expected) in [(true, json!("false")), (false, json!(null))] {
         let target = Cluster::of(1);
         let board = &target.peers[0];

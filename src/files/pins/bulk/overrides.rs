@@ -1,7 +1,8 @@
 //! How the options of an import change an existing pin.
 
+use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::options::PinOptions;
-use pinfold_state::Pin;
+use pinfold_state::{ClaimShare, Pin};
 
 /// `old`, with the values of `wanted` for the options that were given. Values that appear only in the list
 /// are ignored, because lists know less about a pin than the cluster does.
@@ -25,4 +26,16 @@ pub(super) fn apply(old: &Pin, wanted: &Pin, options: &PinOptions) -> Pin {
     let given = wanted.metadata.iter().filter(|(key, _)| options.metadata.contains_key(*key));
     pin.metadata.extend(given.map(|(key, value)| (key.clone(), value.clone())));
     pin
+}
+
+/// Gives the settings of a `saved` pin to a new plain pin that was made from the record of other claims. It takes no public
+/// mark, which may have ended here, and no fewer copies than those claims have.
+pub(super) fn describe_new_pin(pin: &mut Pin, saved: &Pin) {
+    if !saved.name.is_empty() {
+        pin.name.clone_from(&saved.name);
+    }
+    pin.metadata.clone_from(&saved.metadata);
+    pin.metadata.remove(PROVISIONAL_KEY);
+    pin.expire_at = saved.expire_at;
+    ClaimShare { copies: pin.factors().highest(saved.factors()), public: saved.private_mark() }.describe(pin);
 }
