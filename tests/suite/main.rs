@@ -193,6 +193,7 @@ mod public {
     mod restore_search;
     mod restoring;
     mod saved_marks;
+    mod saved_settings;
     mod withheld_lines;
 }
 

@@ -11,7 +11,7 @@ use pinfold_files::token_id;
 use pinfold_peer::accounts::fingerprint;
 use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
-use pinfold_state::tree::{EntryId, Lookup as _, RestoreLookup as _, StoredCid};
+use pinfold_state::tree::{is_common, EntryId, Lookup as _, RestoreLookup as _, StoredCid};
 use pinfold_state::{version, AddressChange, AlertSecret, ClusterName, Command, SharedAddress};
 use serde::{Deserialize, Serialize};
 
@@ -127,6 +127,9 @@ impl BackupService {
                     .missing
                     .push(format!("{what}: that path is missing, or has different content here")),
                 Some(_) if !report.lacks(&what) => {}
+                Some(id) if self.is_restricted_since(entry, id)? => report.missing.push(format!(
+                    "{what}: it is in a restricted folder here, so check it and mark it again"
+                )),
                 Some(id) => {
                     if FolderTotals::differing(entry.totals, self.local.tree(), id).await?.is_some() {
                         report.missing.push(format!(
@@ -152,6 +155,12 @@ impl BackupService {
             self.network.change_publicity(PublicChange::Everything { on, unless_decided: true }).await?;
         }
         Ok(())
+    }
+
+    /// Whether an entry has been restricted, or moved into a restricted folder. That would have ended its mark.
+    fn is_restricted_since(&self, saved: &PublicEntry, id: EntryId) -> Result<bool> {
+        let present = self.local.tree().path_to(id)?.filter(|path| !is_common(path.access()));
+        Ok(present.is_some_and(|path| saved.was_common || path.path() != saved.path))
     }
 
     /// Finds the entry by id, or else by path and CID. Other content at that path must not become public.

@@ -113,6 +113,9 @@ pub struct PublicEntry {
     pub id: EntryId,
     pub path: String,
     pub cid: Option<StoredCid>,
+    /// Whether everybody could read it. Backups before 0.40 do not say.
+    #[serde(default)]
+    pub was_common: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -31,7 +31,7 @@ use pinfold_ipfs::{car, unixfs};
 use pinfold_peer::timers::Timers;
 
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{RestoreId, RestoreLookup as _, StoredCid};
+use pinfold_state::tree::{ReplicationFactors, RestoreId, RestoreLookup as _, StoredCid};
 use pinfold_state::{ClaimShares, Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -433,9 +433,16 @@ async fn restore_requests(service: &BackupService, line: &PendingLine, stored: &
     if missing.is_empty() {
         return Ok(());
     }
+    // Other claims here may have fewer copies than the requests had.
+    let saved = Some(line.pin.factors()).filter(|saved| saved.check().is_ok());
+    let ReplicationFactors(replication_min, replication_max) =
+        stored.factors().highest(saved.unwrap_or(stored.factors()));
+    let allocations = if replication_max < 0 { Vec::new() } else { stored.allocations.clone() };
+    let wanted =
+        Pin { mode: PinMode::Recursive, replication_min, replication_max, allocations, ..stored.clone() };
     for request in missing {
         pinfold_base::interruption::count_commit()?;
-        let pin = Box::new(Pin { requests: vec![request], mode: PinMode::Recursive, ..stored.clone() });
+        let pin = Box::new(Pin { requests: vec![request], ..wanted.clone() });
         let change = RequestChange::Add { pin, instead_of: instead_of.take() };
         service.local.consensus().propose(Command::Request(change)).await?;
     }

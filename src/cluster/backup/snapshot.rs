@@ -21,7 +21,7 @@ use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::mirrors::MirrorNetwork;
 use pinfold_state::tree::{
-    Lookup as _, RestoreLookup as _, StoredCid, Tree, Viewer, FIRST_IMPORT_ID, LINKED,
+    is_common, Lookup as _, RestoreLookup as _, StoredCid, Tree, Viewer, FIRST_IMPORT_ID, LINKED,
 };
 use pinfold_state::{AlertSecret, ClusterName, SharedAddress};
 use smol::lock::Semaphore;
@@ -186,6 +186,7 @@ fn sharing(tree: &Tree) -> Result<SavedSharing> {
             totals: Some(FolderTotals::of(tree, id)?),
             path: node_path.path(),
             cid: node_path.node.cid().map(StoredCid),
+            was_common: is_common(node_path.access()),
         });
     }
     let followed = FollowedNames::read(&*tree.0)?.into_names();

@@ -12,7 +12,7 @@ use pinfold_base::runtime;
 use pinfold_base::runtime::boxed;
 use pinfold_state::roster::Fingerprint;
 use pinfold_state::tree::mirrors::{Mirror, MirrorLookup as _, MirrorSettings, ResolvedName, Source};
-use pinfold_state::tree::{EntryId, Lookup as _, RestoreLookup as _, Tree};
+use pinfold_state::tree::{is_common, EntryId, Lookup as _, RestoreLookup as _, Tree};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -32,6 +32,13 @@ pub struct SavedSource {
     disks: BTreeSet<String>,
     #[serde(default)]
     totals: Option<FolderTotals>,
+    /// Whether everybody could read its folder. Backups before 0.40 do not say.
+    #[serde(default)]
+    was_common: bool,
+}
+
+fn is_common_folder(tree: &Tree, folder: EntryId) -> Result<bool> {
+    Ok(tree.path_to(folder)?.is_none_or(|path| is_common(path.access())))
 }
 
 impl SavedSource {
@@ -64,6 +71,7 @@ impl SavedMirroring {
                 last_number: source.last_number(),
                 is_offered,
                 totals: is_offered.then(|| FolderTotals::of(tree, source.folder)).transpose()?,
+                was_common: is_common_folder(tree, source.folder)?,
                 name: source.name,
                 disks: source.disks,
             });
@@ -121,7 +129,7 @@ impl MirrorService {
         Ok(())
     }
 
-    /// An offer comes back only once, and only for the files that it had.
+    /// An offer comes back only once, only for the files that it had, and not for a folder that was restricted since.
     #[boxed]
     async fn restore_source(
         &self,
@@ -136,8 +144,14 @@ impl MirrorService {
             && !is_own
             && !tree.was_shared_again(id)?
             && !tree.mirroring()?.offers.contains_key(&saved.folder);
-        let has_other_files =
-            is_due && FolderTotals::differing(saved.totals, tree.clone(), saved.folder).await?.is_some();
+        let obstacle = if !is_due {
+            None
+        } else if saved.was_common && !is_common_folder(&tree, saved.folder)? {
+            Some("its folder is restricted here, so check it")
+        } else {
+            let differing = FolderTotals::differing(saved.totals, tree.clone(), saved.folder).await?;
+            differing.map(|_| "its folder has other files here than in the backup, so check them")
+        };
         let source = Source {
             name: saved.name,
             key: saved.key,
@@ -146,16 +160,12 @@ impl MirrorService {
             disks: saved.disks,
             ..Source::default()
         };
-        let ops = [creating(source, is_due && !has_other_files)?, tree.noting_shared([id])?].concat();
+        let ops = [creating(source, is_due && obstacle.is_none())?, tree.noting_shared([id])?].concat();
         let created = self.secrets.commit_secret(secrets.secret(&saved.key)?, command(ops)).await;
         if !report.check(what, created)? {
             return Ok(());
         }
-        if has_other_files {
-            report.missing.push(format!(
-                "the offer of {what}: its folder has other files here than in the backup, so check them and offer it again"
-            ));
-        }
+        report.missing.extend(obstacle.map(|why| format!("the offer of {what}: {why} and offer it again")));
         report.notes.push(format!(
             "{what} makes no version until an admin resumes it, because its mirrors may be newer"
         ));

@@ -94,11 +94,17 @@ impl TreeMerge {
         self.files.tree.noting_shared(record.is_added_as_public().then(|| mark_id(&cid)))
     }
 
-    /// Gives an entry that is here already the public mark that the line of a plain pin or of requests has lacked. An import
-    /// does not, since its list may be this cluster's own, whose mark has ended.
+    /// Gives an entry that is here already the mark that its pin's line has lacked. An import gives no public one, since its
+    /// list may be this cluster's own, whose mark has ended.
     #[boxed]
     pub(super) async fn mark_present(&mut self, present: &Node, record: &EntryRecord) -> Result<()> {
-        let is_restore = self.rules.shared.is_some() && !self.rules.dry_run;
+        if self.rules.dry_run {
+            return Ok(());
+        }
+        if present.keeper == record.entry.keeper {
+            self.queue.push(Vec::from_iter(record.private_marking(&self.files.tree)?), None).await?;
+        }
+        let is_restore = self.rules.shared.is_some();
         let cid = record.marked_cid().filter(|cid| is_restore && present.own_pin() == Some(*cid));
         let pin = cid.map_or(Ok(None), |cid| self.files.service.local.find(&cid))?;
         let Some(pin) = pin.filter(Pin::has_open_claim) else { return Ok(()) };

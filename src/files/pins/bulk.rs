@@ -407,6 +407,10 @@ impl FileService {
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.summary.lines += 1;
+            // The plain pin stands for the requests too, which do not expire.
+            if let Some(pin) = wanted.as_mut().ok().filter(|_| has_requests) {
+                pin.expire_at = options.expire_at.unwrap_or(Timestamp::ZERO);
+            }
             let claimant = importer.claimant(entry);
             if let Some(pin) = wanted.as_mut().ok().filter(|_| claimant.is_some()) {
                 is_for_files |= importer.drop_expired_options(pin) && !has_requests;
@@ -479,7 +483,7 @@ impl FileService {
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
                 let mut kept = keep_existing(old, &pin);
                 if old.only_requested && matches!(entry, ListEntry::Object { .. }) {
-                    overrides::describe_new_pin(&mut kept, &pin);
+                    overrides::describe_new_pin(&mut kept, &pin, options);
                 }
                 // These lists are of what was kept elsewhere, which must not end sooner here.
                 if options.spares_entries && !kept.expire_at.is_zero() {
@@ -502,7 +506,7 @@ impl FileService {
                     checked.summary.unchanged += 1;
                     continue;
                 }
-                if pin == kept && pin.factors() == old.factors() {
+                if pin == kept && pin.factors() == old.factors() && check_expiry(&pin).is_ok() {
                     drafted.insert(cid, checked.ready.len());
                     checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
                     continue;

@@ -13,10 +13,22 @@ use pinfold_base::types::PUBLIC_KEY;
 pub(super) fn mark_line(line: &mut Pin, record: &Pin, tree: &Tree) -> Result<bool> {
     let mark = publicity::mark_in_force(record, tree)?;
     line.set_mark(mark);
-    if mark != Some(true) {
+    if mark.is_none() {
         return Ok(false);
     }
     let shares = ClaimShares::of(tree, record)?;
+    // The line's own mark reaches the requests only if it is public, and no plain pin takes it.
+    if let Some(of_all) =
+        shares.requests.and_then(|all| all.public).filter(|public| !public || shares.pin.is_some())
+    {
+        for request in &mut line.requests {
+            let own = mark_in(&request.metadata).unwrap_or(false);
+            request.metadata.insert(PUBLIC_KEY.to_owned(), (own || of_all).to_string());
+        }
+    }
+    if mark == Some(false) {
+        return Ok(false);
+    }
     let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
     let private_mark = publicity::private_mark_of_claims(record, &shares, tree)?;
     if !line.has_open_claim() {
@@ -25,12 +37,6 @@ pub(super) fn mark_line(line: &mut Pin, record: &Pin, tree: &Tree) -> Result<boo
         return Ok(!is_marked(shares.files));
     }
     let is_public = if shares.pin.is_some() {
-        if let Some(of_all) = shares.requests.and_then(|requests| requests.public) {
-            for request in &mut line.requests {
-                let own = mark_in(&request.metadata).unwrap_or(false);
-                request.metadata.insert(PUBLIC_KEY.to_owned(), (own || of_all).to_string());
-            }
-        }
         is_marked(shares.pin)
     } else {
         is_marked(shares.requests) || line.has_public_request()

@@ -126,15 +126,18 @@ impl EntryRecord {
         }
         if tree.has_claims()? {
             ops.extend(self.min_boards.map(|count| Op::Set(id, EntrySetting::MinBoards(Some(count)))));
-            // A public mark depends on where the entry ends up.
-            if let Some(keeper) = self.entry.keeper.filter(|_| self.mark == Some(false)) {
-                ops.extend(saved_marks::marking_files(&keeper.0, false, tree)?);
-            }
+            ops.extend(self.private_marking(tree)?);
             if matches!(self.claim, Claim::Added(_) | Claim::Unrecorded) && self.entry.own_pin().is_some() {
                 ops.push(Op::Claim(id, self.claim.clone()));
             }
         }
         Ok(ops)
+    }
+
+    /// The operation that gives its pin's files their private mark back. A public one depends on where the entry ends up.
+    pub fn private_marking(&self, tree: &Tree) -> Result<Option<Op>> {
+        let keeper = self.entry.keeper.filter(|_| self.mark == Some(false));
+        keeper.map_or(Ok(None), |keeper| saved_marks::marking_files(&keeper.0, false, tree))
     }
 
     /// The plain pins of the CIDs that it owns, each with its saved time.

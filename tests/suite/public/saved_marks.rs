@@ -45,7 +45,9 @@ fn make(board: &Peer, case: &str) -> Content {
             "pin" => board.runs(&format!("pin add --ns {cid}")),
             "public-pin" => board.runs(&format!("pin add --ns --public {cid}")),
             "private-pin" => board.runs(&format!("pin add --ns --metadata pinfold.public=false {cid}")),
-            "request" | "marked-request" => request = Some(request_with(board, &cid, &json!({}))),
+            "request" | "marked-request" | "private-request" => {
+                request = Some(request_with(board, &cid, &json!({})))
+            }
             "public-request" => request = Some(request_with(board, &cid, &json!({"pinfold.public": "true"}))),
             "public-added" | "public-file" => {
                 _ = board.add_bytes(case, case, &["--public", "--into", "files"])
@@ -57,7 +59,7 @@ fn make(board: &Peer, case: &str) -> Content {
             // Writing the same bytes makes an added entry ordinary, and keeps its mark.
             "file" | "public-file" => assert_eq!(board.put(&path, case), cid),
             "marked-request" => board.runs(&format!("public {cid}")),
-            "private-file" => board.runs(&format!("private {cid}")),
+            "private-file" | "private-request" => board.runs(&format!("private {cid}")),
             _ => {}
         }
     }
@@ -224,38 +226,20 @@ fn a_saved_mark_does_not_replace_a_private_one() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_private_mark_comes_back_beside_a_public_file() {
-    let (_source, backup, contents) = saved(&["private-pin", "private-file"]);
+    let (_source, backup, contents) = saved(&["private-pin", "private-file", "private-request"]);
     for command in [format!("restore {backup}"), format!("pin import {backup}/pinset-000001.ndjson")] {
         let cluster = Cluster::of(1);
         let board = &cluster.peers[0];
         board.runs("mkdir mine");
         board.runs(&format!("public {}", board.put("mine/ordinary", &contents[0].case)));
-        board.add_bytes("added", &contents[1].case, &["--public", "--into", "mine"]);
+        for content in &contents[1..] {
+            board.add_bytes(&content.case, &content.case, &["--public", "--into", "mine"]);
+        }
         board.runs(&format!("{command}; rm mine; removed --empty"));
-        becomes(["false"; 2], || [0, 1].map(|at| mark(board, &contents[at].cid)));
-    }
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn a_plain_pin_comes_back_with_its_settings_beside_a_file() {
-    let source = Cluster::of(1);
-    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
-    let cid = board.add_bytes("file", "content", &["--no-pin"]);
-    board.runs(&format!(
-        "pin add --name N --rmin 1 --rmax 5 --expire-in 9h --metadata a=b {cid}; backup --content {backup}"
-    ));
-    let settings = |board: &Peer| {
-        let pin = board.json("GET", &format!("/allocations/{cid}"));
-        ["name", "replication_factor_max", "expire_at", "metadata"].map(|field| pin[field].clone())
-    };
-    for command in [format!("restore {backup}"), format!("pin import {backup}/pinset-000001.ndjson")] {
-        let cluster = Cluster::of(1);
-        let other = &cluster.peers[0];
-        other.runs("mkdir mine; copies mine 1");
-        other.put("mine/file", "content");
-        other.runs(&command);
-        assert_eq!(settings(other), settings(board), "{command}");
+        // An import makes no plain pin beside an added entry.
+        for content in &contents[..if command.starts_with("restore") { 3 } else { 2 }] {
+            becomes((&content.case, json!("false")), || (&content.case, mark(board, &content.cid)));
+        }
     }
 }
 
@@ -316,4 +300,42 @@ fn importing_the_state_gives_the_mark_of_an_added_entry_to_no_copy() {
     assert_eq!(mark(board, cid), "true");
     board.runs("rm files; removed --empty");
     becomes(json!(null), || mark(board, cid));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_that_is_here_already_gets_its_private_mark_beside_a_public_pin() {
+    let (source, older, contents) = saved(&["file"]);
+    let (cid, newer) = (&contents[0].cid, source.local("newer", &[]));
+    source.peers[0].runs(&format!("private {cid}; pin add --public {cid}; backup --content {newer}"));
+    let other = Cluster::of(1);
+    let board = &other.peers[0];
+    board.runs(&format!("restore {older}; restore {newer}"));
+    end_request(board, cid);
+    assert_eq!(mark(board, cid), "false");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn neither_a_mark_nor_an_offer_comes_back_for_what_was_restricted_since() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    board.add_user("ann", &[]);
+    for folder in ["moved", "restricted", "common", "ann/own", "offered"] {
+        board.runs(&format!("mkdir {folder}"));
+        board.put(&format!("{folder}/file"), folder);
+        board.runs(&format!("{} {folder}", if folder == "offered" { "mirror offer" } else { "public" }));
+    }
+    board.runs(&format!("backup --content {backup}"));
+    let other = Cluster::of(1);
+    let board = &other.peers[0];
+    board.runs(&format!("restore --no-accounts {backup}; mkdir safe; mv moved offered safe"));
+    board.add_user("bea", &[]);
+    board.runs("access safe --owner bea; access restricted --owner bea");
+    let output = board.ctl(&["restore", "--accounts", &backup]);
+    let report = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(report.matches("it is in a restricted folder here").count(), 2, "{report}");
+    assert!(report.contains("its folder is restricted here"), "{report}");
+    let is_marked = |path| board.json("GET", &format!("/files/{path}?format=stat"))["public"] == true;
+    assert_eq!(["safe/moved", "restricted", "common", "ann/own"].map(is_marked), [false, false, true, true]);
 }

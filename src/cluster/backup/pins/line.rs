@@ -117,6 +117,10 @@ impl PendingLine {
         if let Some(Value::Object(metadata)) = json.get_mut("metadata") {
             metadata.remove(PART_OF_KEY);
         }
+        // The requests come back by themselves, so the plain pin does not stand for them.
+        if !self.pin.only_requested {
+            json["requests"] = Value::Array(Vec::new());
+        }
         // The record gets the metadata of a request when its plain pin ends.
         if self.awaits_requests && self.is_new() {
             json["metadata"][PROVISIONAL_KEY] = true.to_string().into();
