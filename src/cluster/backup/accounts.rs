@@ -11,7 +11,7 @@ use pinfold_files::token_id;
 use pinfold_peer::accounts::fingerprint;
 use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
-use pinfold_state::tree::{is_common, EntryId, Lookup as _, RestoreLookup as _, StoredCid};
+use pinfold_state::tree::{is_common, EntryId, Lookup as _, NodePath, RestoreLookup as _, StoredCid};
 use pinfold_state::{version, AddressChange, AlertSecret, ClusterName, Command, SharedAddress};
 use serde::{Deserialize, Serialize};
 
@@ -160,7 +160,10 @@ impl BackupService {
     /// Whether an entry has been restricted, or moved into a restricted folder. That would have ended its mark.
     fn is_restricted_since(&self, saved: &PublicEntry, id: EntryId) -> Result<bool> {
         let present = self.local.tree().path_to(id)?.filter(|path| !is_common(path.access()));
-        Ok(present.is_some_and(|path| saved.was_common || path.path() != saved.path))
+        // A folder that was merged with another has that one's id.
+        let has_moved =
+            |path: NodePath| path.top().map(|top| top.id) != saved.top && path.path() != saved.path;
+        Ok(present.is_some_and(|path| saved.was_common || has_moved(path)))
     }
 
     /// Finds the entry by id, or else by path and CID. Other content at that path must not become public.

@@ -116,6 +116,9 @@ pub struct PublicEntry {
     /// Whether everybody could read it. Backups before 0.40 do not say.
     #[serde(default)]
     pub was_common: bool,
+    /// Its top-level folder. Backups before 0.40 do not say.
+    #[serde(default)]
+    pub top: Option<EntryId>,
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -187,6 +187,7 @@ fn sharing(tree: &Tree) -> Result<SavedSharing> {
             path: node_path.path(),
             cid: node_path.node.cid().map(StoredCid),
             was_common: is_common(node_path.access()),
+            top: node_path.top().map(|top| top.id),
         });
     }
     let followed = FollowedNames::read(&*tree.0)?.into_names();

@@ -407,10 +407,6 @@ impl FileService {
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.summary.lines += 1;
-            // The plain pin stands for the requests too, which do not expire.
-            if let Some(pin) = wanted.as_mut().ok().filter(|_| has_requests) {
-                pin.expire_at = options.expire_at.unwrap_or(Timestamp::ZERO);
-            }
             let claimant = importer.claimant(entry);
             if let Some(pin) = wanted.as_mut().ok().filter(|_| claimant.is_some()) {
                 is_for_files |= importer.drop_expired_options(pin) && !has_requests;
@@ -484,6 +480,8 @@ impl FileService {
                 let mut kept = keep_existing(old, &pin);
                 if old.only_requested && matches!(entry, ListEntry::Object { .. }) {
                     overrides::describe_new_pin(&mut kept, &pin, options);
+                    // It may stand for the line's requests too, which do not expire.
+                    kept.expire_at = if has_requests { Timestamp::ZERO } else { pin.expire_at };
                 }
                 // These lists are of what was kept elsewhere, which must not end sooner here.
                 if options.spares_entries && !kept.expire_at.is_zero() {

@@ -17,13 +17,15 @@ pub(super) fn mark_line(line: &mut Pin, record: &Pin, tree: &Tree) -> Result<boo
         return Ok(false);
     }
     let shares = ClaimShares::of(tree, record)?;
-    // The line's own mark reaches the requests only if it is public, and no plain pin takes it.
-    if let Some(of_all) =
-        shares.requests.and_then(|all| all.public).filter(|public| !public || shares.pin.is_some())
-    {
-        for request in &mut line.requests {
-            let own = mark_in(&request.metadata).unwrap_or(false);
-            request.metadata.insert(PUBLIC_KEY.to_owned(), (own || of_all).to_string());
+    // A mark on all requests comes back with each of them, unless the line has it.
+    for request in &mut line.requests {
+        let own = mark_in(&request.metadata);
+        match shares.requests.and_then(|all| all.public) {
+            Some(true) if shares.pin.is_none() && own.is_none() => {}
+            Some(of_all) => drop(
+                request.metadata.insert(PUBLIC_KEY.to_owned(), (of_all || own == Some(true)).to_string()),
+            ),
+            None => {}
         }
     }
     if mark == Some(false) {

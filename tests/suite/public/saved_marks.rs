@@ -329,7 +329,9 @@ fn neither_a_mark_nor_an_offer_comes_back_for_what_was_restricted_since() {
     board.runs(&format!("backup --content {backup}"));
     let other = Cluster::of(1);
     let board = &other.peers[0];
-    board.runs(&format!("restore --no-accounts {backup}; mkdir safe; mv moved offered safe"));
+    board.runs(&format!(
+        "restore --no-accounts {backup}; mkdir safe; mv moved offered safe; mv ann/own ann/renamed"
+    ));
     board.add_user("bea", &[]);
     board.runs("access safe --owner bea; access restricted --owner bea");
     let output = board.ctl(&["restore", "--accounts", &backup]);
@@ -337,5 +339,19 @@ fn neither_a_mark_nor_an_offer_comes_back_for_what_was_restricted_since() {
     assert_eq!(report.matches("it is in a restricted folder here").count(), 2, "{report}");
     assert!(report.contains("its folder is restricted here"), "{report}");
     let is_marked = |path| board.json("GET", &format!("/files/{path}?format=stat"))["public"] == true;
-    assert_eq!(["safe/moved", "restricted", "common", "ann/own"].map(is_marked), [false, false, true, true]);
+    assert_eq!(
+        ["safe/moved", "restricted", "common", "ann/renamed"].map(is_marked),
+        [false, false, true, true]
+    );
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restored_private_request_that_is_made_public_comes_back_public() {
+    let (_source, backup, contents) = saved(&["private-request"]);
+    let (second, third) = (Cluster::of(1), Cluster::of(1));
+    let (cid, later) = (&contents[0].cid, second.local("later", &[]));
+    second.peers[0].runs(&format!("restore {backup}; public {cid}; backup --content {later}"));
+    third.peers[0].runs(&format!("restore {later}"));
+    assert_eq!(mark(&third.peers[0], cid), "true");
 }

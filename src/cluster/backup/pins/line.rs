@@ -117,7 +117,7 @@ impl PendingLine {
         if let Some(Value::Object(metadata)) = json.get_mut("metadata") {
             metadata.remove(PART_OF_KEY);
         }
-        // The requests come back by themselves, so the plain pin does not stand for them.
+        // The requests come back by themselves, so the plain pin does not stand for them, and keeps its expiry.
         if !self.pin.only_requested {
             json["requests"] = Value::Array(Vec::new());
         }

@@ -28,7 +28,7 @@ pub(super) fn apply(old: &Pin, wanted: &Pin, options: &PinOptions) -> Pin {
     pin
 }
 
-/// Gives the settings of a `saved` pin to a new plain pin that was made from the record of other claims. It takes no public
+/// Gives the name, metadata and copies of a `saved` pin to a new plain pin that was made from the record of other claims. It takes no public
 /// mark, which may have ended here, and no fewer copies than those claims have.
 pub(super) fn describe_new_pin(pin: &mut Pin, saved: &Pin, options: &PinOptions) {
     if !saved.name.is_empty() {
@@ -36,7 +36,6 @@ pub(super) fn describe_new_pin(pin: &mut Pin, saved: &Pin, options: &PinOptions)
     }
     pin.metadata.clone_from(&saved.metadata);
     pin.metadata.remove(PROVISIONAL_KEY);
-    pin.expire_at = saved.expire_at;
     let mut copies = pin.factors().highest(saved.factors());
     // The content is here, so too few boards are no reason to refuse the line.
     if !options.accepts_fewer && copies.0 > 0 {
