@@ -504,7 +504,8 @@ impl FileService {
                     checked.summary.unchanged += 1;
                     continue;
                 }
-                if pin == kept && pin.factors() == old.factors() && check_expiry(&pin).is_ok() {
+                let has_new_expiry = !pin.expire_at.is_zero() && pin.expire_at != old.expire_at;
+                if pin == kept && pin.factors() == old.factors() && !has_new_expiry {
                     drafted.insert(cid, checked.ready.len());
                     checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
                     continue;

@@ -66,7 +66,8 @@ pub fn marking_files(cid: &Cid, public: bool, tree: &Tree) -> Result<Option<Op>>
     let files = ClaimShares::of(tree, &record)?
         .files
         .unwrap_or(ClaimShare { copies: record.factors(), public: None });
-    if files.public.is_some() {
+    // The operation would also take the entries of a pruned folder back to this pin.
+    if files.public.is_some() || tree.bundle(cid)?.pin.0 != *cid {
         return Ok(None);
     }
     let mut pin = Pin { allocations: record.allocations, ..Pin::new(*cid, record.timestamp) };

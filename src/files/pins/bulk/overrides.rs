@@ -28,8 +28,8 @@ pub(super) fn apply(old: &Pin, wanted: &Pin, options: &PinOptions) -> Pin {
     pin
 }
 
-/// Gives the name, metadata and copies of a `saved` pin to a new plain pin that was made from the record of other claims. It takes no public
-/// mark, which may have ended here, and no fewer copies than those claims have.
+/// Gives the name, metadata and copies of a `saved` pin to a new plain pin that was made from the record of other claims.
+/// It takes no public mark, which may have ended here, and no fewer copies than those claims have.
 pub(super) fn describe_new_pin(pin: &mut Pin, saved: &Pin, options: &PinOptions) {
     if !saved.name.is_empty() {
         pin.name.clone_from(&saved.name);
