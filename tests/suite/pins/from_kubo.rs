@@ -258,14 +258,15 @@ fn a_remote_admin_moves_in_and_a_pin_outlives_the_file_with_its_content() {
     let remote =
         ["--host", &host, "--basic-auth", "ann:sun and sea", "-f", "pin", "import", "--from-kubo", &api];
     kubo.add(b"a poster", &["--pin-name=mine"]);
-    board.add_bytes("poster", "a poster", &["--cid-version=1"]);
+    let poster = board.add_bytes("poster", "a poster", &["--cid-version=1"]);
     add_files(&kubo, &cluster.local("album", &[("one", "first")]), "/album");
     crate::support::cluster::ok(crate::support::cluster::run(remote));
     assert_eq!(board.read("kubo/album/one"), "first");
     board.does(&["rm", "poster", "kubo"]);
     kubo.ok(&["pin", "add", "--name=root", &kubo.ok(&["files", "stat", "--hash", "/"])]);
     board.does(&["removed", "--empty"]);
-    assert!(board.does(&["ls", "--pins"]).contains("poster"));
+    assert!(board.does(&["ls", "--pins"]).contains("mine"));
+    assert_eq!(board.json("GET", &format!("/allocations/{poster}"))["name"], "mine");
     import_all(board, &kubo, &[]);
 }
 
