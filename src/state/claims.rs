@@ -56,6 +56,10 @@ impl ClaimShare {
         ClaimShare { copies: pin.factors(), public: pin.mark() }
     }
 
+    pub fn is_public(self) -> bool {
+        self.public == Some(true)
+    }
+
     /// Merges two shares: the higher number of copies wins, and so does the mark of `newer`.
     pub(super) fn joined(known: Option<ClaimShare>, newer: ClaimShare) -> ClaimShare {
         known.map_or(newer, |known| ClaimShare {

@@ -172,6 +172,7 @@ mod pins {
 }
 
 mod public {
+    mod added_marks;
     mod announcing;
     mod archives;
     mod catalogue;

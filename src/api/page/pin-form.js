@@ -79,7 +79,7 @@ export function showSummary({ added, changed: altered, unchanged, refused, error
 async function pinList(list, query) {
   const sent = ask(`pins/plain?${query}`, "POST", list, untilClosed()).catch((error) => {
     // Whoever pastes one CID does not think of it as a list.
-    throw new Error(error.message.replace(/^none of 1 lines is a pin; line \d+: /, ""));
+    throw new Error(error.message.replace(/^none of 1 lines (is a pin|could be pinned); line \d+: /, ""));
   });
   showSummary(await waitFor("Pinning …", sent));
 }

@@ -257,7 +257,15 @@ impl PinRestore {
             ..PinOptions::default()
         })?;
         let placed = match &line.existing {
-            Some(existing) => self.placement.current(existing, line.is_interim.then_some(min), size).await?,
+            Some(existing) => {
+                // A plain pin that is here keeps its settings, and other claims get the higher number.
+                let min = match (line.is_interim, existing.only_requested) {
+                    (true, _) => min,
+                    (false, true) => min.max(existing.replication_min),
+                    (false, false) => existing.replication_min,
+                };
+                self.placement.current(existing, min, size).await?
+            }
             None => {
                 self.service.metrics.until_settled(min).await;
                 match line.stored {

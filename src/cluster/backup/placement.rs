@@ -66,9 +66,9 @@ impl RestorePlacement {
             .any(|board| pin.is_allocated_to(&board.peer) && has_room(&board.peer))
     }
 
-    /// The holders of an existing pin that can accept blocks now; none means everywhere. `min` is given if the
-    /// restore sets the pin's copies.
-    pub(super) async fn current(&self, pin: &Pin, min: Option<i32>, size: u64) -> Result<PinPlacement> {
+    /// The holders of an existing pin that can accept blocks now; none means everywhere. `min` is the pin's
+    /// minimum of copies after the restore.
+    pub(super) async fn current(&self, pin: &Pin, min: i32, size: u64) -> Result<PinPlacement> {
         let candidates = self.service.metrics.candidates();
         let mut holders = pin.allocations.clone();
         holders.retain(|holder| candidates.iter().any(|candidate| candidate.peer == *holder));
@@ -78,9 +78,8 @@ impl RestorePlacement {
                  taken over, then restore again",
             ));
         }
-        let is_short =
-            min.and_then(|min| usize::try_from(min).ok()).is_some_and(|min| candidates.len() < min)
-                || self.has_holder_without_room(pin, size).await?;
+        let is_short = usize::try_from(min).is_ok_and(|min| candidates.len() < min)
+            || self.has_holder_without_room(pin, size).await?;
         Ok(PinPlacement { receivers: holders, is_short, has_room: true })
     }
 

@@ -1,23 +1,40 @@
 //! The marks that a restore or an import can give to pins only when it knows which entries are back.
 
-use super::{mark_id, TreeMerge};
+use super::{mark_id, SavedEntry, TreeMerge};
 use crate::Files;
 use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::text::counted;
-use pinfold_base::types::PUBLIC_KEY;
 use pinfold_base::Result;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
     publicity, saved_marks, Claim, EntryId, Lookup as _, Node, NodePath, Op, RestoreLookup as _, StoredCid,
+    ROOT,
 };
 use pinfold_state::{Pin, PinReader};
+use std::collections::HashSet;
 
 /// How many marks are committed concurrently.
 const CONCURRENCY: usize = 32;
+
+/// The public marks that entries bring themselves.
+#[derive(Default)]
+pub(super) struct SavedMarks {
+    /// They are given when all entries are back.
+    pending: Vec<PendingMark>,
+    /// The [ids](mark_id) of the marks that this run has given. Other entries with such a CID still get theirs.
+    given: HashSet<u64>,
+}
+
+struct PendingMark {
+    entry: EntryId,
+    cid: Cid,
+    /// Whether the mark was an added entry's, and not that of the pin's files.
+    was_added: bool,
+}
 
 impl Files {
     /// Gives saved public marks to the files of these pins, as far as a common folder has them whole.
@@ -87,59 +104,73 @@ impl Files {
 }
 
 impl TreeMerge {
-    /// Call this for the entry `id` that stands for a saved one. Returns the operations that go with its own public mark.
-    pub(super) fn note_mark(&mut self, id: EntryId, record: &EntryRecord) -> Result<Vec<Op>> {
+    /// Whether an earlier run has brought back a record's public mark, which may have ended since. In doubt, it has.
+    pub(super) fn has_had_mark(&self, record: &EntryRecord) -> bool {
+        let id = record.marked_cid().map(|cid| mark_id(&cid)).filter(|id| !self.marks.given.contains(id));
+        id.is_some_and(|id| self.files.tree.was_shared_again(id) != Ok(false))
+    }
+
+    /// Call this for an entry that is being created. Returns the operations that go with its own public mark.
+    pub(super) fn mark_new(&mut self, record: &EntryRecord) -> Result<Vec<Op>> {
         let Some(cid) = record.marked_cid() else { return Ok(Vec::new()) };
-        self.marked_files.extend((record.mark == Some(true)).then_some((id, cid)));
-        self.files.tree.noting_shared(record.is_added_as_public().then(|| mark_id(&cid)))
+        let pending = PendingMark { entry: record.entry.id, cid, was_added: false };
+        self.marks.pending.extend((record.mark == Some(true)).then_some(pending));
+        let given = record.is_added_as_public().then(|| mark_id(&cid));
+        self.marks.given.extend(given);
+        self.files.tree.noting_shared(given)
     }
 
     /// Gives an entry that is here already the mark that its pin's line has lacked. An import gives no public one, since its
-    /// list may be this cluster's own, whose mark has ended.
+    /// list may be this cluster's own, whose mark has ended. So has the mark of a saved entry in Removed.
     #[boxed]
-    pub(super) async fn mark_present(&mut self, present: &Node, record: &EntryRecord) -> Result<()> {
-        if self.rules.dry_run {
-            return Ok(());
-        }
+    pub(super) async fn mark_present(&mut self, present: &Node, saved: &SavedEntry) -> Result<()> {
+        let record = &saved.record;
         if present.keeper == record.entry.keeper {
             self.queue.push(Vec::from_iter(record.private_marking(&self.files.tree)?), None).await?;
         }
-        let is_restore = self.rules.shared.is_some();
-        let cid = record.marked_cid().filter(|cid| is_restore && present.own_pin() == Some(*cid));
-        let pin = cid.map_or(Ok(None), |cid| self.files.service.local.find(&cid))?;
-        let Some(pin) = pin.filter(Pin::has_open_claim) else { return Ok(()) };
-        let mut ops = self.note_mark(present.id, record)?;
-        let is_to_mark = record.is_added_as_public() && pin.mark().is_none();
-        if let Some(added) = present.terms.claim.added().filter(|_| is_to_mark) {
-            let mut added = Box::new(added.clone());
-            added.metadata.insert(PUBLIC_KEY.to_owned(), true.to_string());
-            ops.push(Op::Claim(present.id, Claim::Added(added)));
+        let may_mark = self.rules.is_restore() && !saved.is_ancestor && !self.level().is_removed;
+        if let Some(cid) = record.marked_cid().filter(|cid| may_mark && present.own_pin() == Some(*cid)) {
+            let was_added = record.is_added_as_public();
+            self.marks.pending.push(PendingMark { entry: present.id, cid, was_added });
         }
-        self.queue.push(ops, None).await
+        Ok(())
     }
 
-    /// Marks the files that were public beside a plain pin or a request, if they are back whole in a common folder and their
-    /// CID has no mark. Either way, no later restore does.
+    /// Gives the pending marks to the entries that are in common folders, if their CID has no mark. No later restore does.
     #[boxed]
-    pub(super) async fn mark_files(&mut self) -> Result<()> {
+    pub(super) async fn give_marks(&mut self) -> Result<()> {
         if self.rules.dry_run {
             return Ok(());
         }
-        let (files, mut count) = (&self.files, 0);
-        let (tree, mirroring) = (&files.tree, files.tree.mirroring()?);
-        for (id, cid) in &self.marked_files {
-            let Some(path) = tree.path_to(*id)? else { continue };
-            if !publicity::is_whole_and_common(&path, cid, tree, &mirroring)? {
-                continue;
+        let (tree, mut marked) = (self.files.tree.clone(), HashSet::new());
+        let mirroring = tree.mirroring()?;
+        for PendingMark { entry, cid, was_added } in std::mem::take(&mut self.marks.pending) {
+            let Some(path) = tree.path_to(entry)? else { continue };
+            let marking = match path.node.terms.claim.added().filter(|_| was_added) {
+                Some(added) => {
+                    let mut added = Box::new(added.clone());
+                    added.mark_public();
+                    let is_open = path.area() == ROOT && path.access().is_none();
+                    (is_open && path.node.own_pin() == Some(cid))
+                        .then_some(Op::Claim(entry, Claim::Added(added)))
+                }
+                None if publicity::is_whole_and_common(&path, &cid, &tree, &mirroring)? => {
+                    saved_marks::marking_files(&cid, true, &tree)?
+                }
+                // A later run may complete the entry.
+                None => continue,
+            };
+            let is_unmarked = marked.contains(&cid)
+                || self.files.service.local.find(&cid)?.is_some_and(|pin| pin.mark().is_none());
+            let mut ops = tree.noting_shared([mark_id(&cid)])?;
+            if let Some(marking) = marking.filter(|_| is_unmarked) {
+                ops.push(marking);
+                marked.insert(cid);
             }
-            let mut ops = tree.noting_shared([mark_id(cid)])?;
-            if files.service.local.find(cid)?.is_some_and(|pin| pin.mark().is_none()) {
-                ops.extend(saved_marks::marking_files(cid, true, tree)?);
-                count += 1;
-            }
-            files.commit(ops).await?;
+            self.queue.push(ops, None).await?;
         }
-        files.audit_marks(count).await;
+        self.queue.flush().await?;
+        self.files.audit_marks(marked.len()).await;
         Ok(())
     }
 

@@ -86,6 +86,13 @@ pub struct TreeRules {
     pub publishes: bool,
 }
 
+impl TreeRules {
+    /// Whether the entries come from `restore`. An import has no accounts, and so names no shared entries.
+    fn is_restore(&self) -> bool {
+        self.shared.is_some()
+    }
+}
+
 #[derive(Deserialize)]
 pub struct MergeRequest {
     #[serde(flatten)]
@@ -194,8 +201,7 @@ struct TreeMerge {
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
     forecast: forecast::QuotaForecast,
     list_pins: list_pins::ListPins,
-    /// The entries that get a public mark at the end, with their saved CIDs.
-    marked_files: Vec<(EntryId, Cid)>,
+    marks: marks::SavedMarks,
     /// How many records of files have been read.
     files_read: u64,
     is_damaged: bool,
@@ -226,7 +232,7 @@ impl Files {
             moves: Vec::new(),
             forecast: forecast::QuotaForecast::default(),
             list_pins: HashMap::new(),
-            marked_files: Vec::new(),
+            marks: marks::SavedMarks::default(),
             files_read: 0,
             is_damaged: false,
         });
@@ -310,8 +316,7 @@ impl TreeMerge {
 
     /// Rewrites a record to refer to current users and folders.
     fn adapt(&self, record: &mut EntryRecord) {
-        let has_returned = |cid| self.files.tree.was_shared_again(mark_id(&cid)) != Ok(false);
-        if self.rules.unmark || record.marked_cid().is_some_and(has_returned) {
+        if self.rules.unmark || self.has_had_mark(record) {
             record.unmark();
         }
         for user in &self.namesakes {
@@ -425,11 +430,14 @@ impl TreeMerge {
             {
                 self.moves.push((twin.id, std::mem::take(&mut saved.record.moves)));
             }
-            self.mark_present(&twin, &saved.record).await?;
+            self.mark_present(&twin, &saved).await?;
             return self.complete(&twin, &saved, level).await;
         }
         if elsewhere.is_some() || saved.is_ancestor {
             self.note_gap(&entry.name).await?;
+            if let Some(moved) = elsewhere {
+                self.mark_present(&moved.node, &saved).await?;
+            }
             return match known {
                 Some(known) if !entry.is_folder() => self.heal(&known.node, &saved, &level.path).await,
                 known => {
@@ -546,7 +554,7 @@ impl TreeMerge {
             && self.files.tree.speaks(version::UNFINISHED_FOLDERS)?;
         ops.extend((is_unfinished || finishes_last).then_some(Op::Unfinished(entry.id, true)));
         ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
-        ops.extend(self.note_mark(entry.id, record)?);
+        ops.extend(self.mark_new(record)?);
         self.queue.place((to, name), entry, ops, change).await?;
         rebuilds |= self.level().is_removed;
         Ok(Destination {
@@ -600,6 +608,7 @@ impl TreeMerge {
         if node.is_folder() {
             self.queue.flush().await?;
         }
+        self.mark_present(&node, saved).await?;
         self.complete(&node, saved, level).await
     }
 
@@ -697,7 +706,7 @@ impl TreeMerge {
         self.queue.flush().await?;
         self.withhold_failed_pins().await?;
         let released = if is_whole { Box::pin(self.settle_list_pins()).await? } else { 0 };
-        self.mark_files().await?;
+        self.give_marks().await?;
         let mut moves = std::mem::take(&mut self.moves);
         for former in moves.iter_mut().flat_map(|(_, places)| places) {
             former.folder = self.present_id(former.folder);

@@ -85,6 +85,9 @@ pub struct ImportSummary {
     /// Existing pins that already matched.
     pub unchanged: u64,
     pub refused: u64,
+    /// Rejected lines that are pins, but for which the cluster lacks something, such as boards.
+    #[serde(skip)]
+    pub declined: u64,
     /// The first [`MAX_REPORTED`] rejected lines.
     pub errors: Vec<RefusedLine>,
     /// The first [`MAX_REPORTED`] lines that were skipped without an error but may have been meant as pins, or whose
@@ -126,6 +129,7 @@ impl ImportSummary {
         self.changed += other.changed;
         self.unchanged += other.unchanged;
         self.refused += other.refused;
+        self.declined += other.declined;
         let remaining = MAX_REPORTED.saturating_sub(self.errors.len());
         self.errors.extend(other.errors.into_iter().take(remaining));
         let remaining = MAX_REPORTED.saturating_sub(self.notes.len());
@@ -134,6 +138,7 @@ impl ImportSummary {
 
     fn refuse(&mut self, line: u64, error: &Error) {
         self.refused += 1;
+        self.declined += u64::from(error.kind() != Kind::Invalid);
         if self.errors.len() < MAX_REPORTED {
             self.errors.push(RefusedLine { line, error: error.message().to_owned() });
         }
@@ -298,7 +303,8 @@ impl FileService {
         let first = total.errors.first().map(|r| format!("line {}: {}", r.line, r.error)).unwrap_or_default();
         match ended.and(drained) {
             Ok(()) if total.refused > 0 && total.refused == total.lines => {
-                Err(Error::invalid(format!("none of {} lines is a pin; {first}", total.lines)))
+                let fault = if total.declined > 0 { "could be pinned" } else { "is a pin" };
+                Err(Error::invalid(format!("none of {} lines {fault}; {first}", total.lines)))
             }
             Ok(()) => Ok(total),
             Err(error) => {
@@ -381,6 +387,9 @@ impl FileService {
         let members = self.local.holder_ids();
         let candidates = self.metrics.candidate_set();
         let keeps = options.keep != KeptOptions::default();
+        // For content that other claims keep here, too few boards are no reason to refuse a line's own minimum.
+        let accepts_fewer = options.accepts_fewer || options.keep.replication_min;
+        let beside_claims = PinOptions { accepts_fewer, ..options.clone() };
         let now = Timestamp::now();
         let mut checked = CheckedBatch { ready: Vec::with_capacity(batch.len()), ..CheckedBatch::default() };
         // The pins from earlier lines of this batch, as indexes into `ready`.
@@ -456,7 +465,7 @@ impl FileService {
                 pin.set_mark(Some(false));
             }
             let listed =
-                existing.as_ref().filter(|old| !options.spares_entries && files.is_listed_entry(old));
+                existing.as_ref().filter(|old| !importer.spares_entries(entry) && files.is_listed_entry(old));
             if let Some(old) = existing.as_ref().filter(|_| options.is_public() || keeps && listed.is_none())
             {
                 if let Some(refusal) = direct_pins::refusal(&files.tree, old, &pin, options.is_public())? {
@@ -476,12 +485,12 @@ impl FileService {
                 }
                 continue;
             }
+            let mut allocating = options;
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
                 let mut kept = keep_existing(old, &pin);
                 if old.only_requested && matches!(entry, ListEntry::Object { .. }) {
-                    overrides::describe_new_pin(&mut kept, &pin, options);
-                    // It may stand for the line's requests too, which do not expire.
-                    kept.expire_at = if has_requests { Timestamp::ZERO } else { pin.expire_at };
+                    overrides::describe_new_pin(&mut kept, &pin);
+                    allocating = &beside_claims;
                 }
                 // These lists are of what was kept elsewhere, which must not end sooner here.
                 if options.spares_entries && !kept.expire_at.is_zero() {
@@ -520,7 +529,7 @@ impl FileService {
             let ready = ReadyPin { line, pin, new, claim: None, is_withheld };
             // An earlier line of this batch will change this pin, and its holders are not known yet.
             let open = checked.shrinking.iter().any(|shrinking| shrinking.ready.pin.cid == cid);
-            match settle(ready, existing, open, options, &candidates) {
+            match settle(ready, existing, open, allocating, &candidates) {
                 Ok(PinDecision::Unchanged) => checked.summary.unchanged += 1,
                 Ok(PinDecision::Ready(ready)) => {
                     drafted.insert(cid, checked.ready.len());
@@ -563,6 +572,10 @@ impl FileService {
             // The plain name now belongs to a newer version.
             pin.name = format!("{} (until {})", older.name, older.replaced.plain());
         }
+        let has_expiry = !pin.only_requested && !pin.expire_at.is_zero();
+        if has_expiry && !pin.requests.is_empty() && !self.has_requests_of(&pin)? {
+            overrides::stand_for_requests(&mut pin);
+        }
         // An imported pin is a plain pin. Pinning-service requests are not imported.
         (pin.requests, pin.only_requested) = (Vec::new(), false);
         if pin.kind != PinType::Data {
@@ -595,6 +608,11 @@ impl FileService {
         }
         pin.check()?;
         Ok(pin)
+    }
+
+    fn has_requests_of(&self, saved: &Pin) -> Result<bool> {
+        let known = self.local.find(&saved.cid)?.map(|pin| pin.requests).unwrap_or_default();
+        Ok(saved.requests.iter().all(|request| known.iter().any(|known| known.id == request.id)))
     }
 
     /// Commits a checked batch. If it conflicts with a concurrent change, its pins are retried one by one.

@@ -888,7 +888,7 @@ commands! {
                  and lose an expiry that neither the list nor --expire-in sets. Lines that are not pins are reported, and \
                  the others are pinned. An export in a FILE also brings its files and folders back, without their content; \
                  if that stops, run it again within a week, or end it with `restore --discard`. From standard input, an \
-                 export gives only plain pins, which all users see; those of private or removed files get a private mark. \
+                 export gives only plain pins, which all users see; the new ones of private or removed files get a private mark, unless the export is older than 0.39. \
                  --dry-run only shows what would be pinned. --from takes the list from a pinning \
                  service instead, waits for the content, and reports what could not be fetched; ask a public board. The \
                  service's token is read from $PINFOLD_SERVICE_TOKEN or standard input. --from-kubo copies the pins, \

@@ -101,6 +101,10 @@ impl AddedClaim {
         pin.expire_at = self.expires.map_or(Timestamp::ZERO, Timestamp::from_secs);
     }
 
+    pub fn mark_public(&mut self) {
+        self.metadata.insert(PUBLIC_KEY.to_owned(), true.to_string());
+    }
+
     /// Removes a public mark. A private one stays.
     pub fn unmark(&mut self) {
         if mark_in(&self.metadata) == Some(true) {

@@ -145,9 +145,8 @@ pub fn is_whole_and_common(path: &NodePath, cid: &Cid, tree: &Tree, mirroring: &
 /// file.
 pub fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     let shares = ClaimShares::of(tree, pin)?;
-    let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
-    Ok(is_marked(shares.pin)
-        || is_marked(shares.requests)
+    Ok(shares.pin.is_some_and(ClaimShare::is_public)
+        || shares.requests.is_some_and(ClaimShare::is_public)
         || pin.has_public_request()
         || has_public_entry(pin, &shares, tree)?)
 }
@@ -159,7 +158,7 @@ pub(super) fn has_public_entry(pin: &Pin, shares: &ClaimShares, tree: &Tree) -> 
     {
         return Ok(false);
     }
-    if shares.files.is_some_and(|files| files.public == Some(true))
+    if shares.files.is_some_and(ClaimShare::is_public)
         && tree.any_user(&pin.cid, |node_path| {
             Ok(node_path.area() == ROOT && node_path.node.cid() == Some(pin.cid))
         })?

@@ -31,33 +31,43 @@ pub(super) fn mark_line(line: &mut Pin, record: &Pin, tree: &Tree) -> Result<boo
     if mark == Some(false) {
         return Ok(false);
     }
-    let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
     let private_mark = publicity::private_mark_of_claims(record, &shares, tree)?;
     if !line.has_open_claim() {
         // Without its entries, such a line becomes a plain pin in their place.
-        line.set_mark(private_mark.filter(|_| !is_marked(shares.files)).or(mark));
-        return Ok(!is_marked(shares.files));
+        let is_by_added = !shares.files.is_some_and(ClaimShare::is_public);
+        line.set_mark(private_mark.filter(|_| is_by_added).or(mark));
+        return Ok(is_by_added);
     }
     let is_public = if shares.pin.is_some() {
-        is_marked(shares.pin)
+        shares.pin.is_some_and(ClaimShare::is_public)
     } else {
-        is_marked(shares.requests) || line.has_public_request()
+        shares.requests.is_some_and(ClaimShare::is_public) || line.has_public_request()
     };
     line.set_mark(if is_public { mark } else { private_mark });
     publicity::has_public_entry(record, &shares, tree)
 }
 
-/// The mark that an entry saves for the files of its pin. A private one must not depend on the pin's line, which does not
-/// change a CID that has a mark. A public one is on that line, unless the line stands for a plain pin or for requests.
-pub(super) fn mark_of_entry(entry: &Entry, tree: &Tree) -> Result<Option<bool>> {
+/// What an entry saves of the marks of its pin.
+#[derive(Default)]
+pub(super) struct EntryMarks {
+    /// The mark of the pin's files. A private one must not depend on the pin's line, which does not change a CID that has a mark.
+    /// A public one is on that line, unless the line stands for a plain pin or for requests.
+    pub files: Option<bool>,
+    /// Whether the public mark on that line is an added entry's.
+    pub is_public_by_added: bool,
+}
+
+pub(super) fn marks_of_entry(entry: &Entry, tree: &Tree) -> Result<EntryMarks> {
     let pin = entry.keeper.map_or(Ok(None), |keeper| PinReader::new(tree.0.clone()).get(&keeper.0))?;
-    let Some(pin) = pin.filter(|pin| pin.mark().is_some()) else { return Ok(None) };
+    let Some(pin) = pin.filter(|pin| pin.mark().is_some()) else { return Ok(EntryMarks::default()) };
     let mark = ClaimShares::of(tree, &pin)?.files.and_then(|files| files.public);
     if mark != Some(true) || !pin.has_open_claim() {
-        return Ok(mark.filter(|public| !public));
+        let is_public_by_added = mark.is_none() && pin.mark() == Some(true) && !pin.has_open_claim();
+        return Ok(EntryMarks { files: mark.filter(|public| !public), is_public_by_added });
     }
-    let Some(path) = tree.path_to(entry.id)? else { return Ok(None) };
-    Ok(publicity::is_whole_and_common(&path, &pin.cid, tree, &tree.mirroring()?)?.then_some(true))
+    let Some(path) = tree.path_to(entry.id)? else { return Ok(EntryMarks::default()) };
+    let is_shared = publicity::is_whole_and_common(&path, &pin.cid, tree, &tree.mirroring()?)?;
+    Ok(EntryMarks { files: is_shared.then_some(true), is_public_by_added: false })
 }
 
 /// The operation that marks the files of a pin and none of its other claims. There is none if the files have a mark.

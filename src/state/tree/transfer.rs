@@ -56,9 +56,12 @@ pub struct EntryRecord {
     /// It is a folder that [may lack files](deleted_files::may_be_missing).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub half_restored: bool,
-    /// The [mark of its pin's files](saved_marks::mark_of_entry).
+    /// The [mark of its pin's files](saved_marks::EntryMarks::files).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<bool>,
+    /// Its pin was public only by the mark of an added entry. Lists before 0.40.1 do not say.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    public_by_added: bool,
     /// Where it was before it was moved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<FormerPlace>,
@@ -181,7 +184,13 @@ impl EntryRecord {
         for (pin, saved_time) in self.plain_pins(tree)? {
             // The import creates no plain pin for a CID that already has entries.
             if is_imported(&pin, saved_time)? && !tree.needs(&pin.cid)? {
-                ops.push(Op::TakeOver(StoredCid(pin.cid), 0));
+                let cid = StoredCid(pin.cid);
+                ops.push(Op::TakeOver(cid, 0));
+                // The added entry brings that mark itself, and its copies must not outlast it in public.
+                let is_borrowed = self.public_by_added && self.entry.keeper == Some(cid);
+                if is_borrowed && tree.speaks(crate::version::ENDING_MARKS)? {
+                    ops.push(Op::UnmarkContent { cid, top: self.entry.id });
+                }
             }
         }
         Ok(ops)
@@ -315,7 +324,7 @@ impl Tree {
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
             let mut entry = tree.with_present_keeper(*node.entry)?;
-            let mark = saved_marks::mark_of_entry(&entry, &tree)?;
+            let marks = saved_marks::marks_of_entry(&entry, &tree)?;
             if node.folder == REMOVED {
                 waiting_pin = tree.waiting_pin(&entry)?;
             }
@@ -385,7 +394,8 @@ impl Tree {
                 stay,
                 remnant,
                 dormant,
-                mark,
+                mark: marks.files,
+                public_by_added: marks.is_public_by_added,
                 moves,
             })
         })

@@ -124,6 +124,19 @@ fn a_restored_cid_is_public_for_as_long_as_its_public_claim_lasts() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn a_cid_that_was_restored_without_the_accounts_before_is_public_for_no_longer() {
+    // A private mark that is here already keeps the public ones off.
+    let cases = Vec::from_iter(cases(&[""]).into_iter().filter(|case| !case.contains("private")));
+    let (_source, backup, contents) = saved(&cases);
+    for order in [["file", "pin"], ["pin", "file"]] {
+        let (cluster, stranger) = public_board("--marked");
+        cluster.peers[0].runs(&format!("restore --no-accounts {backup}; restore --accounts {backup}"));
+        end_claims(&cluster.peers[0], &stranger, &contents, &order);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn an_imported_cid_is_public_for_as_long_as_its_public_claim_lasts() {
     let (mut cluster, stranger) = public_board("--marked");
     // An import makes plain pins of requests.
@@ -175,26 +188,6 @@ fn the_marks_of_other_claims_come_back_only_with_the_accounts_and_only_once() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn the_mark_of_an_added_entry_that_is_refused_does_not_pass_to_its_copy() {
-    let source = Cluster::of(1);
-    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
-    board.runs("mkdir site");
-    let cid = board.add_bytes("added", "content", &["--public", "--into", "site"]);
-    board.put("copy", "content");
-    board.runs(&format!("backup --content {backup}"));
-    let list = format!("{backup}/pinset-000001.ndjson");
-    for command in [["restore", "--accounts", &backup], ["pin", "import", &list]] {
-        let cluster = Cluster::of(1);
-        let board = &cluster.peers[0];
-        board.runs("mkdir site; quota site 1B");
-        board.refuses(&command, "site/added");
-        assert_eq!(board.names(""), ["copy", "site"]);
-        assert_eq!(mark(board, &cid), json!(null), "{command:?}");
-    }
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
 fn neither_a_file_nor_its_copy_gets_a_mark_if_its_folder_is_restricted_by_now() {
     let (source, backup, contents) = saved(&["pin,public-file"]);
     let board = &source.peers[0];
@@ -236,8 +229,7 @@ fn a_private_mark_comes_back_beside_a_public_file() {
             board.add_bytes(&content.case, &content.case, &["--public", "--into", "mine"]);
         }
         board.runs(&format!("{command}; rm mine; removed --empty"));
-        // An import makes no plain pin beside an added entry.
-        for content in &contents[..if command.starts_with("restore") { 3 } else { 2 }] {
+        for content in &contents {
             becomes((&content.case, json!("false")), || (&content.case, mark(board, &content.cid)));
         }
     }

@@ -1,6 +1,7 @@
 //! Plain pins and requests get their settings back although a file here has their content.
 
 use super::direct_folders::{end_request, request};
+use super::ended_marks::mark;
 use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::files::becomes;
 use serde_json::json;
@@ -72,5 +73,68 @@ fn an_imported_line_beside_a_file_is_judged_by_its_own_expiry_and_needs_no_more_
     );
     let field = |cid, name| board.json("GET", &format!("/allocations/{cid}"))[name].take();
     assert_eq!(field(&requested, "expire_at"), "0001-01-01T00:00:00Z");
-    assert_eq!(field(&copied, "replication_factor_max"), 2);
+    assert_eq!(["replication_factor_min", "replication_factor_max"].map(|name| field(&copied, name)), [2, 2]);
+    let line = json!({ "cid": cid_of(2), "replication_factor_min": 2, "replication_factor_max": 2 });
+    let refusal = String::from_utf8(board.fed(&["pin", "import", "-"], line.to_string().as_bytes()).stderr);
+    assert!(refusal.as_ref().unwrap().contains("none of 1 lines could be pinned"), "{refusal:?}");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_imported_pin_outlasts_an_added_entry_with_its_content() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let [pinned, requested] = ["pinned", "requested"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    request(board, &requested);
+    board.put("file", "file");
+    board.runs(&format!("pin add --metadata pinfold.public=false {pinned}; backup {backup}"));
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.runs("mkdir mine");
+    for name in ["pinned", "requested"] {
+        board.add_bytes(name, name, &["--into", "mine"]);
+    }
+    board.runs(&format!("pin import {backup}/pinset-000001.ndjson; rm mine; removed --empty"));
+    let kept = board.pinned_cids();
+    assert!(kept.contains(&pinned) && kept.contains(&requested), "{kept:?}");
+    assert_eq!(mark(board, &pinned), "false");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn imported_requests_outlast_the_expiry_of_a_plain_pin_and_its_mark() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let cid = board.add_bytes("file", "content", &["--no-pin"]);
+    request(board, &cid);
+    board.runs(&format!("pin add --public --expire-in 9h {cid}; backup {backup}"));
+    let terms = |board: &Peer| {
+        (board.json("GET", &format!("/allocations/{cid}"))["expire_at"].take(), mark(board, &cid))
+    };
+    let (before, import) = (terms(board), format!("pin import {backup}/pinset-000001.ndjson"));
+    board.runs(&import);
+    assert_eq!(terms(board), before, "the requests are here");
+    let other = Cluster::of(1);
+    other.peers[0].runs(&import);
+    assert_eq!(terms(&other.peers[0]), (json!("0001-01-01T00:00:00Z"), json!(null)));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_counts_the_pins_beside_files_among_those_that_lack_boards() {
+    let cluster = Cluster::of(2);
+    cluster.peers[0].wait_candidates(2);
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    for name in ["alone", "beside"] {
+        let cid = board.add_bytes(name, name, &["--no-pin"]);
+        board.runs(&format!("pin add --rmin 2 --rmax 2 {cid}"));
+        board.wait_status(&cid, "pinned", 2);
+    }
+    board.runs(&format!("backup --content {backup}"));
+    let other = Cluster::of(1);
+    let board = &other.peers[0];
+    board.runs("mkdir mine; copies mine 1");
+    board.put("mine/file", "beside");
+    let report = String::from_utf8(board.ctl(&["restore", &backup]).stderr).unwrap();
+    assert!(report.contains("too few boards have room for all copies of 2 pins"), "{report}");
 }

@@ -10,7 +10,7 @@ use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, WITHHELD};
+use pinfold_state::tree::transfer::{has_entry_marks, interim_time, lacks_entries, was_withheld, WITHHELD};
 use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid, Viewer};
 use pinfold_state::{transfer, version, Pin, PinMode};
 use serde::Deserialize;
@@ -22,7 +22,7 @@ pub(super) struct PendingLine {
     text: Bytes,
     pub pin: Pin,
     pub is_public: bool,
-    /// Whether the line or one of its requests has a public mark.
+    /// Whether the line or one of its requests has a public mark, or its entries bring one to files that are here.
     pub brings_mark: bool,
     /// Whether it was public by any claim, and comes back without that mark.
     pub loses_marks: bool,
@@ -192,15 +192,21 @@ impl PinRestore {
         pin.only_requested |= is_superseded;
         let is_for_files = json.only_requested && !self.rules.provisional && pin.requests.is_empty();
         let entry_marks = has_entry_marks(text);
-        // If the entries with the mark do not come back, the end of the restore would give it to their copies.
-        if entry_marks && is_for_files && self.rules.restore.is_some() && !tree.needs(&pin.cid)? {
+        // The end of the restore would give the mark of an added entry to its copies.
+        let is_left_to_entries = entry_marks && is_for_files && self.rules.restore.is_some();
+        if is_left_to_entries {
             pin.set_mark(pin.private_mark());
         }
         let is_public = pin.mark() == Some(true) && !is_superseded;
-        let brings_mark = is_public || pin.has_public_request();
+        let brings_mark =
+            is_public || pin.has_public_request() || is_left_to_entries && tree.needs(&pin.cid)?;
         let has_marks = brings_mark || entry_marks;
         let may_mark = self.rules.public && !(has_marks && tree.was_shared_again(mark_id(&pin.cid))?);
-        let is_marked_here = existing.as_ref().is_some_and(|old| old.mark().is_some());
+        // The plain pin that an import has made for such entries does not hand its mark over to them.
+        let loses_own = |old: &Pin| {
+            is_left_to_entries && !old.only_requested && old.timestamp == interim_time(pin.timestamp.secs)
+        };
+        let is_marked_here = existing.as_ref().is_some_and(|old| old.mark().is_some() && !loses_own(old));
         for request in pin.requests.iter_mut().filter(|_| !may_mark) {
             request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
         }

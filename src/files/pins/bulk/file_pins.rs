@@ -22,6 +22,11 @@ impl Importer {
         self.restore.filter(|_| is_awaited && !self.options.is_from_service)
     }
 
+    /// Whether a line is a claim of its own, and no change to the added entries of its CID. An export has those in its tree.
+    pub(super) fn spares_entries(&self, entry: &ListEntry) -> bool {
+        self.options.spares_entries || self.restore.is_some() && matches!(entry, ListEntry::Object { .. })
+    }
+
     /// Whether the new plain pin of a line would share files that were private or in Removed. Blocks.
     pub(super) fn needs_private_mark(
         &self,

@@ -1,8 +1,10 @@
-//! How the options of an import change an existing pin.
+//! How the options of an import, and the other claims on a CID, change the pin of a line.
 
+use pinfold_base::clock::Timestamp;
 use pinfold_peer::pins::amend::PROVISIONAL_KEY;
+use pinfold_peer::pins::check_expiry;
 use pinfold_peer::pins::options::PinOptions;
-use pinfold_state::{ClaimShare, Pin};
+use pinfold_state::{mark_in, ClaimShare, Pin};
 
 /// `old`, with the values of `wanted` for the options that were given. Values that appear only in the list
 /// are ignored, because lists know less about a pin than the cluster does.
@@ -28,18 +30,26 @@ pub(super) fn apply(old: &Pin, wanted: &Pin, options: &PinOptions) -> Pin {
     pin
 }
 
-/// Gives the name, metadata and copies of a `saved` pin to a new plain pin that was made from the record of other claims.
+/// Gives the name, metadata, expiry and copies of a `saved` pin to a new plain pin that was made from the record of other claims.
 /// It takes no public mark, which may have ended here, and no fewer copies than those claims have.
-pub(super) fn describe_new_pin(pin: &mut Pin, saved: &Pin, options: &PinOptions) {
+pub(super) fn describe_new_pin(pin: &mut Pin, saved: &Pin) {
     if !saved.name.is_empty() {
         pin.name.clone_from(&saved.name);
     }
     pin.metadata.clone_from(&saved.metadata);
     pin.metadata.remove(PROVISIONAL_KEY);
-    let mut copies = pin.factors().highest(saved.factors());
-    // The content is here, so too few boards are no reason to refuse the line.
-    if !options.accepts_fewer && copies.0 > 0 {
-        copies.0 = pin.replication_min;
-    }
+    pin.expire_at = saved.expire_at;
+    let copies = pin.factors().highest(saved.factors());
     ClaimShare { copies, public: saved.private_mark() }.describe(pin);
+}
+
+/// Takes the expiry off a saved plain pin that is to stand for its requests too. Its public mark must not outlast that expiry.
+pub(super) fn stand_for_requests(pin: &mut Pin) {
+    let is_private = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(false));
+    let mark = pin.mark().filter(|public| !public || pin.has_public_request());
+    if check_expiry(pin).is_err() {
+        (pin.name, pin.metadata) = Default::default();
+    }
+    pin.expire_at = Timestamp::ZERO;
+    pin.set_mark(mark.or(is_private.then_some(false)));
 }

@@ -260,6 +260,18 @@ fn a_review_that_has_not_seen_a_file_lowers_and_releases_nothing() {
 }
 
 #[test]
+fn the_files_of_a_pruned_pin_get_no_saved_mark_by_its_cid() {
+    let mut world = world();
+    world.pin(PinChange::Claim(vec![pin("whole")]));
+    world.apply([keep("whole"), file(20, ROOT, "part", "whole")]);
+    let marking = |world: &World| crate::tree::saved_marks::marking_files(&cid("whole"), false, &world.tree);
+    assert!(marking(&world).expect("readable").is_some());
+    let [from, to] = ["whole", "rest"].map(|content| Box::new(Bundle::only(cid(content))));
+    world.apply([keep("rest"), Op::Rebundle { keeper: StoredCid(cid("whole")), from, to, review: None }]);
+    assert!(world.has("whole") && marking(&world).expect("readable").is_none());
+}
+
+#[test]
 fn a_conversion_is_refused_once_its_name_has_been_replaced() {
     let mut world = world();
     let replace = |content, id, expected| {
