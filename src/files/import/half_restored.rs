@@ -55,8 +55,12 @@ impl Files {
             })?;
             Ok::<_, Error>(ids)
         });
-        let mut batch = OpBatch::default();
-        for id in folders.await? {
+        let (folders, mut batch) = (folders.await?, OpBatch::default());
+        // A restore may have begun to fill a folder since the pin was judged.
+        if deleted_files::awaits_entries(&self.tree, &pin)? {
+            return Ok(());
+        }
+        for id in folders {
             let Some(node) = self.tree.node(id)? else { continue };
             if self.lacks_entry(&node).await? {
                 self.push(&mut batch, vec![dropping_cid(&node)]).await?;

@@ -6,8 +6,8 @@ use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    content_fingerprint, inherits_mark, is_common, pin_of_part, EntryId, Lookup as _, NodePath, Op, OpBatch,
-    StoredCid, REMOVED, ROOT,
+    content_fingerprint, deleted_files, inherits_mark, is_common, pin_of_part, EntryId, Lookup as _,
+    NodePath, Op, OpBatch, StoredCid, REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use std::collections::HashSet;
@@ -61,7 +61,12 @@ impl Files {
     /// Returns whether any entry has left the pin.
     pub(super) async fn separate_private(&self, pin: &Pin) -> Result<bool> {
         let (files, cid, mut batch, mut has_changed) = (self.clone(), pin.cid, OpBatch::default(), false);
-        for id in runtime::unblock(move || files.smaller_side(&cid)).await? {
+        let side = runtime::unblock(move || files.smaller_side(&cid)).await?;
+        // A restore may have begun to fill a folder since the pin was judged.
+        if deleted_files::awaits_entries(&self.tree, &cid)? {
+            return Ok(false);
+        }
+        for id in side {
             let Some(entry) = self.tree.path_to(id)? else { continue };
             let own = self.own_pin_beside(&entry, pin)?;
             if own.is_some() || entry.node.is_folder() {
