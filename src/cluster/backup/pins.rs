@@ -174,6 +174,8 @@ impl PinRestore {
         if !has_content || self.is_held_by_full_boards(&line).await? {
             if line.is_new() {
                 self.place(&mut line, 0).await?;
+            } else {
+                line.is_short = self.placement.lacks_boards(line.min_copies());
             }
             self.without_content.push(line);
             return Ok(());
@@ -250,7 +252,7 @@ impl PinRestore {
 
     /// Chooses the boards for a line's blocks, and records its holders in the line. No board means all.
     async fn place(&mut self, line: &mut PendingLine, size: u64) -> Result<PinPlacement> {
-        let pin = &mut line.pin;
+        let pin = &line.pin;
         let (min, max) = self.service.pins.factors(&PinOptions {
             replication_min: pin.replication_min,
             replication_max: pin.replication_max,
@@ -258,12 +260,7 @@ impl PinRestore {
         })?;
         let placed = match &line.existing {
             Some(existing) => {
-                // A plain pin that is here keeps its settings, and other claims get the higher number.
-                let min = match (line.is_interim, existing.only_requested) {
-                    (true, _) => min,
-                    (false, true) => min.max(existing.replication_min),
-                    (false, false) => existing.replication_min,
-                };
+                let min = if line.is_interim { min } else { line.min_copies() };
                 self.placement.current(existing, min, size).await?
             }
             None => {
@@ -275,6 +272,7 @@ impl PinRestore {
             }
         };
         line.is_short = placed.is_short;
+        let pin = &mut line.pin;
         (pin.replication_min, pin.replication_max) = (min, max);
         pin.allocations = if min < 0 { Vec::new() } else { placed.receivers.clone() };
         line.is_placed = true;

@@ -66,6 +66,11 @@ impl RestorePlacement {
             .any(|board| pin.is_allocated_to(&board.peer) && has_room(&board.peer))
     }
 
+    /// Whether fewer than `min` boards can hold a copy.
+    pub(super) fn lacks_boards(&self, min: i32) -> bool {
+        usize::try_from(min).is_ok_and(|min| self.service.metrics.candidates().len() < min)
+    }
+
     /// The holders of an existing pin that can accept blocks now; none means everywhere. `min` is the pin's
     /// minimum of copies after the restore.
     pub(super) async fn current(&self, pin: &Pin, min: i32, size: u64) -> Result<PinPlacement> {
@@ -78,8 +83,7 @@ impl RestorePlacement {
                  taken over, then restore again",
             ));
         }
-        let is_short = usize::try_from(min).is_ok_and(|min| candidates.len() < min)
-            || self.has_holder_without_room(pin, size).await?;
+        let is_short = self.lacks_boards(min) || self.has_holder_without_room(pin, size).await?;
         Ok(PinPlacement { receivers: holders, is_short, has_room: true })
     }
 

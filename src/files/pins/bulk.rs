@@ -46,7 +46,7 @@ use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::transfer::interim_time;
 use pinfold_state::tree::{RestoreClaim, RestoreId, RestoreLookup as _};
-use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
+use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinRequest, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -85,9 +85,9 @@ pub struct ImportSummary {
     /// Existing pins that already matched.
     pub unchanged: u64,
     pub refused: u64,
-    /// Rejected lines that are pins, but for which the cluster lacks something, such as boards.
+    /// Rejected lines that are not pins at all.
     #[serde(skip)]
-    pub declined: u64,
+    pub malformed: u64,
     /// The first [`MAX_REPORTED`] rejected lines.
     pub errors: Vec<RefusedLine>,
     /// The first [`MAX_REPORTED`] lines that were skipped without an error but may have been meant as pins, or whose
@@ -129,7 +129,7 @@ impl ImportSummary {
         self.changed += other.changed;
         self.unchanged += other.unchanged;
         self.refused += other.refused;
-        self.declined += other.declined;
+        self.malformed += other.malformed;
         let remaining = MAX_REPORTED.saturating_sub(self.errors.len());
         self.errors.extend(other.errors.into_iter().take(remaining));
         let remaining = MAX_REPORTED.saturating_sub(self.notes.len());
@@ -138,7 +138,6 @@ impl ImportSummary {
 
     fn refuse(&mut self, line: u64, error: &Error) {
         self.refused += 1;
-        self.declined += u64::from(error.kind() != Kind::Invalid);
         if self.errors.len() < MAX_REPORTED {
             self.errors.push(RefusedLine { line, error: error.message().to_owned() });
         }
@@ -188,6 +187,8 @@ struct CheckedBatch {
     shrinking: Vec<ShrinkingPin>,
     /// Lines that change added entries, by their numbers.
     repins: Vec<(u64, Cid, PinOptions)>,
+    /// The [ids](crate::mark_id) of the public marks that the list's entries must not bring.
+    overruled_marks: Vec<u64>,
     /// Whether any pin in the batch has an expiry.
     expires: bool,
     summary: ImportSummary,
@@ -303,7 +304,7 @@ impl FileService {
         let first = total.errors.first().map(|r| format!("line {}: {}", r.line, r.error)).unwrap_or_default();
         match ended.and(drained) {
             Ok(()) if total.refused > 0 && total.refused == total.lines => {
-                let fault = if total.declined > 0 { "could be pinned" } else { "is a pin" };
+                let fault = if total.malformed < total.lines { "could be pinned" } else { "is a pin" };
                 Err(Error::invalid(format!("none of {} lines {fault}; {first}", total.lines)))
             }
             Ok(()) => Ok(total),
@@ -416,9 +417,11 @@ impl FileService {
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.summary.lines += 1;
+            checked.summary.malformed += u64::from(wanted.is_err());
             let claimant = importer.claimant(entry);
             if let Some(pin) = wanted.as_mut().ok().filter(|_| claimant.is_some()) {
                 is_for_files |= importer.drop_expired_options(pin) && !has_requests;
+                checked.overruled_marks.extend(importer.overruled_mark(entry, &pin.cid)?);
             }
             if let Some(restore) = claimant.filter(|_| is_for_files) {
                 match wanted.and_then(|pin| importer.claiming(restore, (entry, pin), &candidates)) {
@@ -464,8 +467,9 @@ impl FileService {
             if is_withheld {
                 pin.set_mark(Some(false));
             }
-            let listed =
-                existing.as_ref().filter(|old| !importer.spares_entries(entry) && files.is_listed_entry(old));
+            let listed = existing
+                .as_ref()
+                .filter(|old| !importer.spares_entries(entry, &pin) && files.is_listed_entry(old));
             if let Some(old) = existing.as_ref().filter(|_| options.is_public() || keeps && listed.is_none())
             {
                 if let Some(refusal) = direct_pins::refusal(&files.tree, old, &pin, options.is_public())? {
@@ -573,7 +577,7 @@ impl FileService {
             pin.name = format!("{} (until {})", older.name, older.replaced.plain());
         }
         let has_expiry = !pin.only_requested && !pin.expire_at.is_zero();
-        if has_expiry && !pin.requests.is_empty() && !self.has_requests_of(&pin)? {
+        if has_expiry && !pin.requests.is_empty() && self.must_keep_requests(&pin)? {
             overrides::stand_for_requests(&mut pin);
         }
         // An imported pin is a plain pin. Pinning-service requests are not imported.
@@ -610,14 +614,17 @@ impl FileService {
         Ok(pin)
     }
 
-    fn has_requests_of(&self, saved: &Pin) -> Result<bool> {
-        let known = self.local.find(&saved.cid)?.map(|pin| pin.requests).unwrap_or_default();
-        Ok(saved.requests.iter().all(|request| known.iter().any(|known| known.id == request.id)))
+    /// Whether a line's plain pin has to outlast its expiry, for requests that the cluster lacks. A public pin here must not.
+    fn must_keep_requests(&self, saved: &Pin) -> Result<bool> {
+        let Some(known) = self.local.find(&saved.cid)? else { return Ok(true) };
+        let is_known = |request: &PinRequest| known.requests.iter().any(|known| known.id == request.id);
+        Ok((known.only_requested || known.mark() != Some(true)) && !saved.requests.iter().all(is_known))
     }
 
     /// Commits a checked batch. If it conflicts with a concurrent change, its pins are retried one by one.
     async fn commit_batch(&self, checked: CheckedBatch, files: Files) -> Result<ImportSummary> {
-        let CheckedBatch { mut ready, shrinking, repins, mut summary, .. } = checked;
+        let CheckedBatch { mut ready, shrinking, repins, overruled_marks, mut summary, .. } = checked;
+        Box::pin(files.settle_sharing(overruled_marks)).await?;
         file_pins::commit_claims(&files, &mut ready, &mut summary).await?;
         for (line, cid, options) in repins {
             match Box::pin(files.pin(cid, options)).await {

@@ -107,3 +107,18 @@ fn each_of_two_public_entries_with_one_cid_gets_its_mark() {
         assert_is_public_until_removed(board, &cid, "web", &first);
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_mark_on_the_plain_pin_from_standard_input_keeps_the_saved_mark_off() {
+    let (_source, backup, cid) = saved();
+    let list = format!("{backup}/pinset-000001.ndjson");
+    for command in [format!("pin import {list}"), format!("restore --accounts {backup}")] {
+        let cluster = Cluster::of(1);
+        let board = &cluster.peers[0];
+        ok(board.fed(&["pin", "import", "-"], &std::fs::read(&list).unwrap()));
+        board.runs(&format!("private {cid}; {command}"));
+        assert_eq!(board.names("site"), ["added"]);
+        assert_eq!(mark(board, &cid), "false", "{command}");
+    }
+}

@@ -74,9 +74,16 @@ fn an_imported_line_beside_a_file_is_judged_by_its_own_expiry_and_needs_no_more_
     let field = |cid, name| board.json("GET", &format!("/allocations/{cid}"))[name].take();
     assert_eq!(field(&requested, "expire_at"), "0001-01-01T00:00:00Z");
     assert_eq!(["replication_factor_min", "replication_factor_max"].map(|name| field(&copied, name)), [2, 2]);
-    let line = json!({ "cid": cid_of(2), "replication_factor_min": 2, "replication_factor_max": 2 });
-    let refusal = String::from_utf8(board.fed(&["pin", "import", "-"], line.to_string().as_bytes()).stderr);
-    assert!(refusal.as_ref().unwrap().contains("none of 1 lines could be pinned"), "{refusal:?}");
+    for line in [
+        json!({ "cid": cid_of(2), "replication_factor_min": 2, "replication_factor_max": 2 }),
+        json!({ "cid": cid_of(2), "expire_at": "2001-01-01T00:00:00Z" }),
+    ] {
+        let refusal = board.fed(&["pin", "import", "-"], line.to_string().as_bytes());
+        assert!(
+            String::from_utf8_lossy(&refusal.stderr).contains("none of 1 lines could be pinned"),
+            "{refusal:?}"
+        );
+    }
 }
 
 #[test]
@@ -87,10 +94,13 @@ fn an_imported_pin_outlasts_an_added_entry_with_its_content() {
     let [pinned, requested] = ["pinned", "requested"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
     request(board, &requested);
     board.put("file", "file");
+    let folder = source.local("folder", &[("a", "inner")]);
+    let direct = board.does(&["add", "-Qr", "--no-pin", &folder]);
+    board.runs(&format!("pin add --mode direct {direct}"));
     board.runs(&format!("pin add --metadata pinfold.public=false {pinned}; backup {backup}"));
     let cluster = Cluster::of(1);
     let board = &cluster.peers[0];
-    board.runs("mkdir mine");
+    board.runs(&format!("mkdir mine; add -r --into mine {folder}"));
     for name in ["pinned", "requested"] {
         board.add_bytes(name, name, &["--into", "mine"]);
     }
@@ -98,6 +108,8 @@ fn an_imported_pin_outlasts_an_added_entry_with_its_content() {
     let kept = board.pinned_cids();
     assert!(kept.contains(&pinned) && kept.contains(&requested), "{kept:?}");
     assert_eq!(mark(board, &pinned), "false");
+    // It would have become recursive.
+    becomes(false, || board.pinned_cids().contains(&direct));
 }
 
 #[test]
@@ -106,7 +118,7 @@ fn imported_requests_outlast_the_expiry_of_a_plain_pin_and_its_mark() {
     let source = Cluster::of(1);
     let (board, backup) = (&source.peers[0], source.local("backup", &[]));
     let cid = board.add_bytes("file", "content", &["--no-pin"]);
-    request(board, &cid);
+    let id = request(board, &cid);
     board.runs(&format!("pin add --public --expire-in 9h {cid}; backup {backup}"));
     let terms = |board: &Peer| {
         (board.json("GET", &format!("/allocations/{cid}"))["expire_at"].take(), mark(board, &cid))
@@ -114,6 +126,9 @@ fn imported_requests_outlast_the_expiry_of_a_plain_pin_and_its_mark() {
     let (before, import) = (terms(board), format!("pin import {backup}/pinset-000001.ndjson"));
     board.runs(&import);
     assert_eq!(terms(board), before, "the requests are here");
+    end_request(board, &id);
+    board.runs(&import);
+    assert_eq!(terms(board), before, "the pin here would stay public for good");
     let other = Cluster::of(1);
     other.peers[0].runs(&import);
     assert_eq!(terms(&other.peers[0]), (json!("0001-01-01T00:00:00Z"), json!(null)));
@@ -131,10 +146,19 @@ fn a_restore_counts_the_pins_beside_files_among_those_that_lack_boards() {
         board.wait_status(&cid, "pinned", 2);
     }
     board.runs(&format!("backup --content {backup}"));
-    let other = Cluster::of(1);
-    let board = &other.peers[0];
-    board.runs("mkdir mine; copies mine 1");
-    board.put("mine/file", "beside");
-    let report = String::from_utf8(board.ctl(&["restore", &backup]).stderr).unwrap();
-    assert!(report.contains("too few boards have room for all copies of 2 pins"), "{report}");
+    let without_content = cluster.local("list", &[]);
+    board.runs(&format!("backup {without_content}"));
+    for from in [without_content, backup] {
+        let other = Cluster::of(1);
+        let board = &other.peers[0];
+        board.runs("mkdir mine; copies mine 1");
+        board.put("mine/file", "beside");
+        for command in [["restore", "--dry-run", &from].as_slice(), &["restore", &from]] {
+            let report = String::from_utf8(board.ctl(command).stderr).unwrap();
+            assert!(
+                report.contains("too few boards have room for all copies of 2 pins"),
+                "{command:?}: {report}"
+            );
+        }
+    }
 }

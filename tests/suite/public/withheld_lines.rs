@@ -235,3 +235,26 @@ fn the_plain_pin_of_a_folder_gets_a_mark_if_its_private_file_is_refused_and_othe
         assert_eq!((board.read("trip/common"), mark(board, &folder)), ("one".to_owned(), expected));
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn restoring_one_file_of_a_folder_leaves_the_plain_pin_that_keeps_the_others() {
+    let source = Cluster::of(1);
+    let board = &source.peers[0];
+    let folder = source.local("trip", &[("a", "one"), ("b", "two"), ("c", "three")]);
+    let cid = board.does(&["add", "-Qr", &folder]);
+    let [whole, moved, list] = ["whole", "moved", "list"].map(|name| source.local(name, &[]));
+    board.runs(&format!("backup --content {whole}; mv trip/a a; backup --content {moved}; backup {list}"));
+    for (backup, path) in [(&whole, "trip/a"), (&moved, "a"), (&list, "trip/c")] {
+        let cluster = Cluster::of(1);
+        let board = &cluster.peers[0];
+        board.does(&["add", "-r", "--no-pin", &folder]);
+        ok(board
+            .fed(&["pin", "import", "-"], &std::fs::read(format!("{backup}/pinset-000001.ndjson")).unwrap()));
+        board.runs(&format!("restore --only {path} {backup}"));
+        board.wait_rounds("tree-update", 2);
+        assert!(board.pinned_cids().contains(&cid), "{path}");
+        board.runs(&format!("rm {path}; removed --empty; ipfs gc"));
+        assert_eq!(board.does(&["cat", &format!("{cid}/b")]), "two", "{path}");
+    }
+}

@@ -22,7 +22,7 @@ pub(super) struct PendingLine {
     text: Bytes,
     pub pin: Pin,
     pub is_public: bool,
-    /// Whether the line or one of its requests has a public mark, or its entries bring one to files that are here.
+    /// Whether the line or one of its requests has a public mark, or its entries bring one that a mark here may keep off.
     pub brings_mark: bool,
     /// Whether it was public by any claim, and comes back without that mark.
     pub loses_marks: bool,
@@ -77,6 +77,14 @@ impl PendingLine {
 
     pub fn is_new(&self) -> bool {
         self.existing.is_none() || self.is_interim
+    }
+
+    /// The minimum of copies after the restore. A plain pin that is here keeps its own, and other claims get the higher one.
+    pub fn min_copies(&self) -> i32 {
+        match &self.existing {
+            Some(old) if old.only_requested => old.replication_min.max(self.pin.replication_min),
+            old => old.as_ref().unwrap_or(&self.pin).replication_min,
+        }
     }
 
     /// Whether the existing pin must be replaced, because it is provisional or too shallow.
@@ -198,8 +206,11 @@ impl PinRestore {
             pin.set_mark(pin.private_mark());
         }
         let is_public = pin.mark() == Some(true) && !is_superseded;
-        let brings_mark =
-            is_public || pin.has_public_request() || is_left_to_entries && tree.needs(&pin.cid)?;
+        let is_private_here = existing.as_ref().is_some_and(|old| !is_restored && old.mark() == Some(false));
+        let brings_mark = is_public
+            || pin.has_public_request()
+            || entry_marks && is_private_here
+            || is_left_to_entries && tree.needs(&pin.cid)?;
         let has_marks = brings_mark || entry_marks;
         let may_mark = self.rules.public && !(has_marks && tree.was_shared_again(mark_id(&pin.cid))?);
         // The plain pin that an import has made for such entries does not hand its mark over to them.

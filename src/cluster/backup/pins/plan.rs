@@ -64,7 +64,9 @@ impl PinRestore {
         if needs_place && !self.place(&mut line, size.unwrap_or(0)).await?.has_room {
             return Err(no_room());
         }
-        self.report.short += u64::from(line.is_short);
+        let is_short =
+            if needs_place { line.is_short } else { self.placement.lacks_boards(line.min_copies()) };
+        self.report.short += u64::from(is_short);
         Ok(())
     }
 }

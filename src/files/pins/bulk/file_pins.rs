@@ -2,7 +2,7 @@
 //! instead of plain pins.
 
 use super::{allocated, ImportSummary, Importer, ReadyPin};
-use crate::Files;
+use crate::{mark_id, Files};
 use cid::Cid;
 use pinfold_allocator::CandidateSet;
 use pinfold_base::clock::Timestamp;
@@ -12,7 +12,11 @@ use pinfold_base::Result;
 use pinfold_peer::pins::check_expiry;
 use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, AWAITS_ENTRIES};
 use pinfold_state::tree::{Lookup as _, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup as _};
-use pinfold_state::Pin;
+use pinfold_state::{Pin, PinMode};
+
+fn brings_entry_marks(entry: &ListEntry) -> bool {
+    matches!(entry, ListEntry::Object { bytes, .. } if has_entry_marks(bytes))
+}
 
 impl Importer {
     /// The restore that is to claim a line's pin.
@@ -22,9 +26,21 @@ impl Importer {
         self.restore.filter(|_| is_awaited && !self.options.is_from_service)
     }
 
-    /// Whether a line is a claim of its own, and no change to the added entries of its CID. An export has those in its tree.
-    pub(super) fn spares_entries(&self, entry: &ListEntry) -> bool {
-        self.options.spares_entries || self.restore.is_some() && matches!(entry, ListEntry::Object { .. })
+    /// Whether a line is a claim of its own, and no change to the added entries of its CID. An export has those in its tree. A
+    /// direct pin beside them would become recursive, and share all of their content when they have gone.
+    pub(super) fn spares_entries(&self, entry: &ListEntry, pin: &Pin) -> bool {
+        let is_exported = self.restore.is_some() && matches!(entry, ListEntry::Object { .. });
+        self.options.spares_entries || is_exported && pin.mode == PinMode::Recursive
+    }
+
+    /// The id of the public mark that a line's entries bring, if the CID has a private one here. Blocks.
+    pub(super) fn overruled_mark(&self, entry: &ListEntry, cid: &Cid) -> Result<Option<u64>> {
+        if !brings_entry_marks(entry) {
+            return Ok(None);
+        }
+        let private = self.files.service.local.find(cid)?.filter(|old| old.mark() == Some(false));
+        let Some(private) = private else { return Ok(None) };
+        Ok((!self.files.tree.is_only_restored(&private)?).then(|| mark_id(cid)))
     }
 
     /// Whether the new plain pin of a line would share files that were private or in Removed. Blocks.
@@ -70,8 +86,7 @@ impl Importer {
             self.files.for_import_claims().check_claim(&pin.cid, pin.mark())?;
         }
         // If the entries with the mark do not come back, the end of the import would give it to their copies.
-        let is_left_to_entries = !self.options.is_public()
-            && matches!(entry, ListEntry::Object { bytes, .. } if has_entry_marks(bytes));
+        let is_left_to_entries = !self.options.is_public() && brings_entry_marks(entry);
         let was_public = pin.mark() == Some(true) && !is_left_to_entries;
         let claim = RestoreClaim { was_public, ..RestoreClaim::without_content(restore) };
         let planned = PlannedClaim {
