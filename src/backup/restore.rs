@@ -144,7 +144,6 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         // Without its manifest, a backup has no usable accounts and may be of this very cluster.
         no_accounts: options.no_accounts || saved.manifest.is_none() && restoring.scope.has_claims,
         shared: Some(start::shared_in(&saved)),
-        is_selective: !restoring.scope.is_everything(),
         homes: std::mem::take(&mut restoring.scope.homes),
         ..start::origin_of(Some(&saved))
     };

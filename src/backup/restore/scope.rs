@@ -30,6 +30,8 @@ pub struct RestoreScope {
     unwanted: HashSet<u64>,
     /// The wanted files of each folder pin that is only partly restored.
     parts: HashMap<u64, Vec<Cid>>,
+    /// The folder pins that also keep unwanted files outside Removed, and that no wanted entry needs whole.
+    left_out: HashSet<u64>,
     /// How many plain pins have expired.
     pub expired: u64,
     /// Whether any name has older versions.
@@ -199,6 +201,8 @@ impl RestoreScope {
             // An entry that is not wanted may share its pin with one that is.
             self.files.add(&located);
             if self.role(&located) != Relevance::Wanted {
+                let is_part = entry.is_bundled() && !entry.is_folder() && !located.is_removed;
+                self.left_out.extend(entry.keeper.filter(|_| is_part).map(|pin| key(&pin.0)));
                 continue;
             }
             is_found = true;
@@ -215,6 +219,7 @@ impl RestoreScope {
             }
         }
         self.parts.retain(|pin, _| !needed_whole.contains(pin));
+        self.left_out.retain(|pin| !needed_whole.contains(pin));
         match self.only.as_ref().filter(|_| !is_found) {
             Some(path) => Err(Error::not_found(format!(
                 "the backup has no file or folder {:?}: check the path, or name an older list instead of the folder",
@@ -245,6 +250,11 @@ impl RestoreScope {
 
     pub fn wants(&self, cid: &Cid) -> bool {
         !self.unwanted.contains(&key(cid))
+    }
+
+    /// Whether a pin keeps files that do not come back.
+    pub fn leaves_out_files_of(&self, pin: &Cid) -> bool {
+        self.left_out.contains(&key(pin))
     }
 
     /// The wanted files of a pin; `None` if the whole pin is wanted.

@@ -27,6 +27,8 @@ pub fn merge(
     rules: &TreeRules,
 ) -> Outcome<Option<TreeReport>> {
     let Some(file) = saved.tree() else { return Ok(None) };
+    // Without claims, the restore makes plain pins itself, which the entries have to take over.
+    let has_claims = older_boards::older(client, older_boards::RESTORE_CLAIMS).is_none();
     let entries = records(file).filter_map(|located| {
         let mut located = match located {
             Ok(located) => located,
@@ -37,6 +39,12 @@ pub fn merge(
         if let Some((origin, removed)) = located.record.entry.origin.as_mut().zip(scope.removed.as_ref()) {
             let later = removed.later_access.as_ref();
             origin.access = origin.access.take().map_or(later.cloned(), |then| narrowed(Some(then), later));
+        }
+        // The plain pin of an earlier import may keep the only copy of the other files.
+        if let Some(pin) =
+            located.record.entry.keeper.filter(|pin| has_claims && scope.leaves_out_files_of(&pin.0))
+        {
+            located.record.disown(pin);
         }
         let content = content_of(&located.record.entry);
         Some(line(&SavedEntry { record: located.record, content, is_ancestor: role == Relevance::Ancestor }))

@@ -15,7 +15,7 @@ use std::collections::{hash_map, HashMap};
 pub(super) type ListPins = HashMap<Cid, ListPin>;
 
 pub(super) struct ListPin {
-    /// Whether it was a plain pin of an import when its first entry was read, and is to be taken over.
+    /// Whether it was a plain pin of an import when its first entry was read.
     was_plain: bool,
     is_claimed: bool,
     /// The entry that stays unfinished until the list ends.
@@ -28,20 +28,14 @@ pub(super) fn folder_pin(entry: &Entry) -> Option<Cid> {
 }
 
 impl TreeMerge {
-    /// Whether an entry may take over the plain pin that an import has made for it. The pin also keeps the entries that this run
-    /// leaves out.
-    pub(super) fn may_take_over(&self, saved: &SavedEntry) -> bool {
-        !saved.is_ancestor && (!self.rules.is_selective || saved.record.entry.own_pin().is_some())
-    }
-
     /// Call this for each record.
     pub(super) fn note_list_pin(&mut self, saved: &SavedEntry) -> Result<()> {
         let is_listed = saved.content == SavedContent::Absent && !saved.is_ancestor && !self.rules.dry_run;
         let Some(pin) = folder_pin(&saved.record.entry).filter(|_| is_listed) else { return Ok(()) };
-        let (tree, may_take_over) = (&self.files.tree, self.may_take_over(saved));
+        let tree = &self.files.tree;
         if let hash_map::Entry::Vacant(unknown) = self.list_pins.entry(pin) {
-            let was_plain = may_take_over && saved.record.has_interim_pin(tree, &pin)?;
-            let is_claimed = tree.restore_claim(&pin)?.is_some();
+            let (was_plain, is_claimed) =
+                (saved.record.has_interim_pin(tree, &pin)?, tree.restore_claim(&pin)?.is_some());
             unknown.insert(ListPin { was_plain, is_claimed, first: None });
         }
         Ok(())

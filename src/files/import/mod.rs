@@ -76,8 +76,6 @@ pub struct TreeRules {
     pub homes: Vec<(String, i64)>,
     /// The ids of the backup's marked entries, links and [offers](offer_id). Commands before 0.28 do not say.
     pub shared: Option<Vec<EntryId>>,
-    /// Whether only one path of the backup is restored. Commands before 0.40.1 do not say.
-    pub is_selective: bool,
     /// When the backup was made, in seconds since 1970. Commands before 0.31 do not say.
     pub taken: Option<i64>,
     /// The restore that has the claims of an imported list. The merge ends it, unless an entry fails.
@@ -521,8 +519,7 @@ impl TreeMerge {
         name: Name,
         mut change: MergeChange,
     ) -> Result<Destination> {
-        let handovers =
-            if self.may_take_over(&saved) { saved.record.handovers(&self.files.tree)? } else { Vec::new() };
+        let handovers = saved.record.handovers(&self.files.tree)?;
         let mut ops = self.claim(&mut saved).await?;
         if !saved.record.entry.is_folder() {
             self.foresee(&saved.record.entry)?;

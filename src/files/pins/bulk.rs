@@ -431,7 +431,7 @@ impl FileService {
                 }
                 continue;
             }
-            let mut pin = match wanted.and_then(|pin| importer.check_rights(pin)) {
+            let mut pin = match wanted.and_then(|pin| importer.check_rights(entry, pin)) {
                 Ok(pin) => pin,
                 Err(error) => {
                     checked.summary.refuse(line, &error);
@@ -467,9 +467,10 @@ impl FileService {
             if is_withheld {
                 pin.set_mark(Some(false));
             }
-            let listed = existing
-                .as_ref()
-                .filter(|old| !importer.spares_entries(entry, &pin) && files.is_listed_entry(old));
+            let listed = match &existing {
+                Some(old) if importer.is_for_added_entries((entry, &pin), old)? => Some(old),
+                _ => None,
+            };
             if let Some(old) = existing.as_ref().filter(|_| options.is_public() || keeps && listed.is_none())
             {
                 if let Some(refusal) = direct_pins::refusal(&files.tree, old, &pin, options.is_public())? {

@@ -143,6 +143,15 @@ impl EntryRecord {
         keeper.map_or(Ok(None), |keeper| saved_marks::marking_files(&keeper.0, false, tree))
     }
 
+    /// Keeps the entry from taking over a plain pin of this CID.
+    pub fn disown(&mut self, cid: StoredCid) {
+        let Some(at) = self.owns.iter().position(|owned| *owned == cid) else { return };
+        self.owns.remove(at);
+        if at < self.pinned.len() {
+            self.pinned.remove(at);
+        }
+    }
+
     /// The plain pins of the CIDs that it owns, each with its saved time.
     fn plain_pins(&self, tree: &Tree) -> Result<Vec<(Pin, Option<i64>)>> {
         let (pins, mut plain) = (PinReader::new(tree.0.clone()), Vec::new());
@@ -279,6 +288,16 @@ impl Tree {
             return Ok(None);
         };
         Ok(self.waits_hidden(entry, &pin)?.then_some(StoredCid(pin.cid)))
+    }
+
+    /// Refuses the plain pin that an export has made of a replaced one, if that would open what was restricted since.
+    pub fn check_saved_replacement(&self, existing: &Pin) -> Result<()> {
+        if self.is_only_restored(existing)? || self.shows(existing, &Viewer::Other)? {
+            return Ok(());
+        }
+        Err(Error::conflict(
+            "it is a replaced pin, and only restricted folders have its content now: pin it again to keep it",
+        ))
     }
 
     /// Whether `viewer` may see a pin: it has a claim outside the tree, or they may read one of its entries.
@@ -517,6 +536,16 @@ pub fn is_only_linked(object: &[u8]) -> bool {
 /// Whether a restore had a claim on this pin of an export. The export cannot finish that restore, and must leave it the claim.
 pub fn lacks_entries(object: &[u8]) -> bool {
     memchr::memmem::find(object, br#""lacks_entries":true"#).is_some()
+}
+
+/// Whether this pin of an export stands for a replaced one.
+pub fn was_replaced(object: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Line {
+        replaced_by: Option<StoredCid>,
+    }
+    memchr::memmem::find(object, b"replaced_by").is_some()
+        && serde_json::from_slice(object).is_ok_and(|Line { replaced_by }| replaced_by.is_some())
 }
 
 /// Whether the entries of this pin of an export bring public marks of their own.

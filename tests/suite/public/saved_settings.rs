@@ -93,6 +93,8 @@ fn an_imported_pin_outlasts_an_added_entry_with_its_content() {
     let (board, backup) = (&source.peers[0], source.local("backup", &[]));
     let [pinned, requested] = ["pinned", "requested"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
     request(board, &requested);
+    let restricted = board.add_bytes("restricted", "restricted", &["--no-pin"]);
+    board.runs(&format!("pin add {restricted}"));
     board.put("file", "file");
     let folder = source.local("folder", &[("a", "inner")]);
     let direct = board.does(&["add", "-Qr", "--no-pin", &folder]);
@@ -101,15 +103,16 @@ fn an_imported_pin_outlasts_an_added_entry_with_its_content() {
     let cluster = Cluster::of(1);
     let board = &cluster.peers[0];
     board.runs(&format!("mkdir mine; add -r --into mine {folder}"));
-    for name in ["pinned", "requested"] {
-        board.add_bytes(name, name, &["--into", "mine"]);
+    board.runs("mkdir own; access own --others none");
+    for (name, folder) in [("pinned", "mine"), ("requested", "mine"), ("restricted", "own")] {
+        board.add_bytes(name, name, &["--into", folder]);
     }
-    board.runs(&format!("pin import {backup}/pinset-000001.ndjson; rm mine; removed --empty"));
+    board.runs(&format!("pin import {backup}/pinset-000001.ndjson; rm mine; rm own; removed --empty"));
     let kept = board.pinned_cids();
     assert!(kept.contains(&pinned) && kept.contains(&requested), "{kept:?}");
     assert_eq!(mark(board, &pinned), "false");
-    // It would have become recursive.
-    becomes(false, || board.pinned_cids().contains(&direct));
+    // One would have become recursive, and the other would have opened a private file.
+    becomes([false; 2], || [&direct, &restricted].map(|cid| board.pinned_cids().contains(cid)));
 }
 
 #[test]
@@ -131,7 +134,7 @@ fn imported_requests_outlast_the_expiry_of_a_plain_pin_and_its_mark() {
     assert_eq!(terms(board), before, "the pin here would stay public for good");
     let other = Cluster::of(1);
     other.peers[0].runs(&import);
-    assert_eq!(terms(&other.peers[0]), (json!("0001-01-01T00:00:00Z"), json!(null)));
+    assert_eq!(terms(&other.peers[0]), (json!("0001-01-01T00:00:00Z"), json!("false")));
 }
 
 #[test]

@@ -241,20 +241,56 @@ fn the_plain_pin_of_a_folder_gets_a_mark_if_its_private_file_is_refused_and_othe
 fn restoring_one_file_of_a_folder_leaves_the_plain_pin_that_keeps_the_others() {
     let source = Cluster::of(1);
     let board = &source.peers[0];
-    let folder = source.local("trip", &[("a", "one"), ("b", "two"), ("c", "three")]);
+    let folder = source.local("trip", &[("a", "one"), ("b", "two"), ("in/c", "three"), ("in/d", "four")]);
     let cid = board.does(&["add", "-Qr", &folder]);
     let [whole, moved, list] = ["whole", "moved", "list"].map(|name| source.local(name, &[]));
     board.runs(&format!("backup --content {whole}; mv trip/a a; backup --content {moved}; backup {list}"));
-    for (backup, path) in [(&whole, "trip/a"), (&moved, "a"), (&list, "trip/c")] {
+    for (backup, path) in [(&whole, "trip/a"), (&moved, "a"), (&list, "trip/in/c"), (&whole, "trip/in")] {
         let cluster = Cluster::of(1);
         let board = &cluster.peers[0];
         board.does(&["add", "-r", "--no-pin", &folder]);
         ok(board
             .fed(&["pin", "import", "-"], &std::fs::read(format!("{backup}/pinset-000001.ndjson")).unwrap()));
+        board.wait_status(&cid, "pinned", 1);
+        if path == "trip/in" {
+            // A file that is here already can take a pin over too.
+            board.runs("mkdir trip; mkdir trip/in");
+            board.put("trip/in/d", "four");
+        }
         board.runs(&format!("restore --only {path} {backup}"));
         board.wait_rounds("tree-update", 2);
         assert!(board.pinned_cids().contains(&cid), "{path}");
         board.runs(&format!("rm {path}; removed --empty; ipfs gc"));
         assert_eq!(board.does(&["cat", &format!("{cid}/b")]), "two", "{path}");
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn restoring_all_of_a_changed_folder_by_its_path_takes_its_plain_pin_over() {
+    let source = Cluster::of(1);
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
+    let folder = source.local("trip", &[("a", "one"), ("b", "two")]);
+    let cid = board.does(&["add", "-Qr", &folder]);
+    board.put("trip/c", "three");
+    board.runs(&format!("backup --content {backup}"));
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.does(&["add", "-r", "--no-pin", &folder]);
+    ok(board.fed(&["pin", "import", "-"], &std::fs::read(format!("{backup}/pinset-000001.ndjson")).unwrap()));
+    board.wait_status(&cid, "pinned", 1);
+    board.runs(&format!("restore --only trip {backup}; rm trip; removed --empty"));
+    becomes(false, || board.pinned_cids().contains(&cid));
+}
+
+#[test]
+fn the_line_of_a_replaced_pin_opens_no_private_file() {
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.runs("mkdir own; access own --others none");
+    let lines = [board.put("own/file", "private"), board.put("file", "common")]
+        .map(|cid| format!("{}\n", json!({ "cid": cid, "replaced_by": cid_of(1) })));
+    let report =
+        String::from_utf8(board.fed(&["pin", "import", "-"], lines.concat().as_bytes()).stdout).unwrap();
+    assert!(report.starts_with("line 1: it is a replaced pin") && report.contains("1 rejected"), "{report}");
 }

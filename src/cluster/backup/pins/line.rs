@@ -11,7 +11,7 @@ use pinfold_files::mark_id;
 use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_state::tree::transfer::{has_entry_marks, interim_time, lacks_entries, was_withheld, WITHHELD};
-use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid};
 use pinfold_state::{transfer, version, Pin, PinMode};
 use serde::Deserialize;
 use serde_json::Value;
@@ -79,10 +79,12 @@ impl PendingLine {
         self.existing.is_none() || self.is_interim
     }
 
-    /// The minimum of copies after the restore. A plain pin that is here keeps its own, and other claims get the higher one.
+    /// The minimum of copies after the restore. Only a new plain pin or request raises that of an existing pin.
     pub fn min_copies(&self) -> i32 {
         match &self.existing {
-            Some(old) if old.only_requested => old.replication_min.max(self.pin.replication_min),
+            Some(old) if old.only_requested && !self.is_for_files => {
+                old.replication_min.max(self.pin.replication_min)
+            }
             old => old.as_ref().unwrap_or(&self.pin).replication_min,
         }
     }
@@ -190,12 +192,8 @@ impl PinRestore {
         // A plain pin would add nothing to the claim that it stands for, and open what was restricted since.
         let is_superseded = match existing.as_ref().filter(|_| !is_restored).zip(replaced_by) {
             Some((old, successor)) if still_waits(old, &pin, successor) => true,
-            Some((old, _)) if !tree.shows(old, &Viewer::Other)? => {
-                return Err(Error::conflict(
-                    "it is a replaced pin, and only restricted folders have its content now: pin it again to keep it",
-                ))
-            }
-            _ => false,
+            Some((old, _)) => tree.check_saved_replacement(old).map(|()| false)?,
+            None => false,
         };
         pin.only_requested |= is_superseded;
         let is_for_files = json.only_requested && !self.rules.provisional && pin.requests.is_empty();

@@ -11,7 +11,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::Result;
 use pinfold_peer::pins::check_expiry;
 use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, AWAITS_ENTRIES};
-use pinfold_state::tree::{Lookup as _, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup as _};
+use pinfold_state::tree::{Lookup as _, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup as _, Viewer};
 use pinfold_state::{Pin, PinMode};
 
 fn brings_entry_marks(entry: &ListEntry) -> bool {
@@ -26,11 +26,18 @@ impl Importer {
         self.restore.filter(|_| is_awaited && !self.options.is_from_service)
     }
 
-    /// Whether a line is a claim of its own, and no change to the added entries of its CID. An export has those in its tree. A
-    /// direct pin beside them would become recursive, and share all of their content when they have gone.
-    pub(super) fn spares_entries(&self, entry: &ListEntry, pin: &Pin) -> bool {
+    /// Whether a line changes the added entries of the `existing` pin, instead of making a plain pin. An export has its added
+    /// entries in its tree. But a plain pin would open restricted ones, and a direct pin would become recursive. Blocks.
+    pub(super) fn is_for_added_entries(
+        &self,
+        (entry, pin): (&ListEntry, &Pin),
+        existing: &Pin,
+    ) -> Result<bool> {
+        if self.options.spares_entries || !self.files.is_listed_entry(existing) {
+            return Ok(false);
+        }
         let is_exported = self.restore.is_some() && matches!(entry, ListEntry::Object { .. });
-        self.options.spares_entries || is_exported && pin.mode == PinMode::Recursive
+        Ok(!is_exported || pin.mode == PinMode::Direct || !self.files.tree.shows(existing, &Viewer::Other)?)
     }
 
     /// The id of the public mark that a line's entries bring, if the CID has a private one here. Blocks.

@@ -3,9 +3,11 @@
 
 use super::{CheckedBatch, Importer};
 use crate::Files;
+use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::PinMode;
 use pinfold_base::{Error, Result};
+use pinfold_state::tree::transfer::was_replaced;
 use pinfold_state::Pin;
 
 impl Importer {
@@ -18,8 +20,12 @@ impl Importer {
     }
 
     /// Returns the pin with the mark that it may have. Blocks.
-    pub(super) fn check_rights(&self, mut pin: Pin) -> Result<Pin> {
+    pub(super) fn check_rights(&self, entry: &ListEntry, mut pin: Pin) -> Result<Pin> {
         self.files.check_claim(&pin.cid, pin.mark())?;
+        if matches!(entry, ListEntry::Object { bytes, .. } if was_replaced(bytes)) {
+            let existing = self.files.service.local.find(&pin.cid)?;
+            existing.map_or(Ok(()), |old| self.files.tree.check_saved_replacement(&old))?;
+        }
         if !self.options.is_from_service {
             return Ok(pin);
         }
