@@ -469,6 +469,25 @@ fn a_table_with_a_damaged_name_does_not_pass_for_an_empty_one() {
 }
 
 #[test]
+fn a_row_with_a_damaged_key_does_not_pass_for_one_that_was_never_written() {
+    let folder = scratch();
+    let at = folder.path().join("data");
+    make_data(&at);
+    let pristine = files(&at);
+    for key in ["incarnation", "hard_state", "mark", "applied"] {
+        let mut files = pristine.clone();
+        let name = if key == "applied" { "generation-1/data.mdb" } else { "log/data.mdb" };
+        let (_, bytes) = files.iter_mut().find(|(path, _)| path.ends_with(name)).expect("the file");
+        for place in Vec::from_iter(memchr::memmem::find_iter(bytes, key)) {
+            bytes[place + key.len() - 1] ^= 1;
+        }
+        lay_out(&at, &files, None);
+        let error = read_data(&at).expect_err(key);
+        assert!(error.contains("a row that pinfold did not write"), "{key}: {error}");
+    }
+}
+
+#[test]
 fn a_flipped_byte_in_the_block_store_costs_at_most_its_block() {
     let _turn = support::turn();
     sweep(FlipTarget::Blocks, number("PINFOLD_FLIPS").unwrap_or(FLIPS) / BLOCK_SHARE);

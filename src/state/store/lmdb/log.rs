@@ -14,7 +14,7 @@ pub mod fuzz;
 
 use super::env::Environment;
 use super::terms::TermIndex;
-use super::{check_format, StoreOptions};
+use super::{check_format, check_keys, StoreOptions};
 use crate::store::record::{self, Blob};
 use crate::store::{Applied, RaftId};
 use crate::store::{Incarnation, LogBatch, LogStore};
@@ -143,6 +143,7 @@ impl LmdbLog {
     pub(super) fn open(dir: &Path, options: &StoreOptions) -> Result<Self> {
         let env = Environment::open(dir, TABLES, options)?;
         check_format(&env, META, "log", dir)?;
+        check_keys(&env, (META, &[HARD_STATE_KEY, MARK_KEY, INCARNATION_KEY]), "log", dir)?;
         let read = |key: &[u8]| env.read(|tables, txn| Ok(tables[META].get(txn, key)?.map(<[u8]>::to_vec)));
         let incarnation = match read(INCARNATION_KEY)? {
             Some(bytes) => decode_incarnation(&bytes)?,

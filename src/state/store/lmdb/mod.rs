@@ -108,6 +108,29 @@ fn check_format<const N: usize>(env: &Environment<N>, at: usize, what: &str, dir
     }
 }
 
+/// Refuses other rows in table `at` than the format record and the `known` ones. A row with a damaged key would pass for one
+/// that was never written.
+fn check_keys<const N: usize>(
+    env: &Environment<N>,
+    (at, known): (usize, &[&[u8]]),
+    what: &str,
+    dir: &Path,
+) -> Result<()> {
+    let is_sound = env.read(|tables, txn| {
+        let mut found = 0;
+        for key in known.iter().chain([&FORMAT_KEY]) {
+            found += u64::from(tables[at].get(txn, key)?.is_some());
+        }
+        Ok(found == tables[at].len(txn)?)
+    })?;
+    is_sound.then_some(()).ok_or_else(|| {
+        Error::corrupt(here(format!(
+            "the {what} in {} is damaged: it has a row that pinfold did not write; `pinfold state check` says what to do",
+            dir.display()
+        )))
+    })
+}
+
 /// Decodes a format record, and refuses a format that is too new.
 fn number(record: Option<Vec<u8>>, what: &str, dir: &Path) -> Result<u32> {
     let dir = dir.display();

@@ -9,7 +9,7 @@
 //! is held during a commit, so readers and writers go on while the disk works.
 
 use super::env::{Environment, LongRead};
-use super::{check_format, generation, StoreOptions, FORMAT, FORMAT_KEY};
+use super::{check_format, check_keys, generation, StoreOptions, FORMAT, FORMAT_KEY};
 use crate::store::changes::{ChangeLog, ChangeMark, PinChanges};
 use crate::store::overlay::{check_row, slot, Layer, Overlay, Row};
 use crate::store::{
@@ -66,6 +66,7 @@ struct Shared {
 fn open_env(dir: &Path, options: &StoreOptions) -> Result<StateEnv> {
     let env = Environment::open(dir, TABLES, options)?;
     check_format(&env, MARK, "state", dir)?;
+    check_keys(&env, (MARK, &[APPLIED_KEY]), "state", dir)?;
     Ok(env)
 }
 
