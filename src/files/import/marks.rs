@@ -106,7 +106,7 @@ impl Files {
 impl TreeMerge {
     /// Whether an earlier run has brought back a record's public mark, which may have ended since. In doubt, it has.
     pub(super) fn has_had_mark(&self, record: &EntryRecord) -> bool {
-        let id = record.marked_cid().map(|cid| mark_id(&cid)).filter(|id| !self.marks.given.contains(id));
+        let id = record.public_cid().map(|cid| mark_id(&cid)).filter(|id| !self.marks.given.contains(id));
         id.is_some_and(|id| self.files.tree.was_shared_again(id) != Ok(false))
     }
 

@@ -388,9 +388,9 @@ impl FileService {
         let members = self.local.holder_ids();
         let candidates = self.metrics.candidate_set();
         let keeps = options.keep != KeptOptions::default();
-        // For content that other claims keep here, too few boards are no reason to refuse a line's own minimum.
+        // For content that is kept here, too few boards are no reason to refuse a line, unless the options ask for that minimum.
         let accepts_fewer = options.accepts_fewer || options.keep.replication_min;
-        let beside_claims = PinOptions { accepts_fewer, ..options.clone() };
+        let for_kept_content = PinOptions { accepts_fewer, ..options.clone() };
         let now = Timestamp::now();
         let mut checked = CheckedBatch { ready: Vec::with_capacity(batch.len()), ..CheckedBatch::default() };
         // The pins from earlier lines of this batch, as indexes into `ready`.
@@ -492,10 +492,10 @@ impl FileService {
             }
             let mut allocating = options;
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
+                allocating = &for_kept_content;
                 let mut kept = keep_existing(old, &pin);
                 if old.only_requested && matches!(entry, ListEntry::Object { .. }) {
                     overrides::describe_new_pin(&mut kept, &pin);
-                    allocating = &beside_claims;
                 }
                 // These lists are of what was kept elsewhere, which must not end sooner here.
                 if options.spares_entries && !kept.expire_at.is_zero() {
@@ -579,7 +579,7 @@ impl FileService {
         }
         let has_expiry = !pin.only_requested && !pin.expire_at.is_zero();
         if has_expiry && !pin.requests.is_empty() && self.must_keep_requests(&pin)? {
-            overrides::stand_for_requests(&mut pin);
+            overrides::stand_for_requests(&mut pin, options);
         }
         // An imported pin is a plain pin. Pinning-service requests are not imported.
         (pin.requests, pin.only_requested) = (Vec::new(), false);

@@ -59,7 +59,7 @@ pub struct EntryRecord {
     /// The [mark of its pin's files](saved_marks::EntryMarks::files).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<bool>,
-    /// Its pin was public only by the mark of an added entry. Lists before 0.40.1 do not say.
+    /// Its pin was public only by the mark of an added entry. Lists before 0.41 do not say.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     public_by_added: bool,
     /// Where it was before it was moved, oldest first.
@@ -77,8 +77,14 @@ impl EntryRecord {
         self.entry.cid().filter(|_| self.mark == Some(true) || self.is_added_as_public())
     }
 
-    /// Removes that mark.
+    /// The CID whose public mark it brings, or leaves to an added entry.
+    pub fn public_cid(&self) -> Option<Cid> {
+        self.marked_cid().or(self.entry.keeper.filter(|_| self.public_by_added).map(|keeper| keeper.0))
+    }
+
+    /// Removes that mark. A public pin that the entry takes over then stays public, since nothing else brings its mark.
     pub fn unmark(&mut self) {
+        self.public_by_added = false;
         self.mark.take_if(|public| *public);
         if let Claim::Added(added) = &mut self.claim {
             added.unmark();

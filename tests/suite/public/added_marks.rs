@@ -122,3 +122,14 @@ fn a_private_mark_on_the_plain_pin_from_standard_input_keeps_the_saved_mark_off(
         assert_eq!(mark(board, &cid), "false", "{command}");
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_that_brings_no_marks_leaves_public_what_standard_input_has_made_so() {
+    let (_source, backup, cid) = saved();
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    ok(board.fed(&["pin", "import", "-"], &std::fs::read(format!("{backup}/pinset-000001.ndjson")).unwrap()));
+    board.runs(&format!("restore --no-accounts {backup}"));
+    assert_eq!(mark(board, &cid), "true");
+}

@@ -74,6 +74,8 @@ fn an_imported_line_beside_a_file_is_judged_by_its_own_expiry_and_needs_no_more_
     let field = |cid, name| board.json("GET", &format!("/allocations/{cid}"))[name].take();
     assert_eq!(field(&requested, "expire_at"), "0001-01-01T00:00:00Z");
     assert_eq!(["replication_factor_min", "replication_factor_max"].map(|name| field(&copied, name)), [2, 2]);
+    let again = board.fed(&["pin", "import", "--public", "-"], format!("{copied}\n").as_bytes());
+    assert!(again.status.success(), "{again:?}");
     for line in [
         json!({ "cid": cid_of(2), "replication_factor_min": 2, "replication_factor_max": 2 }),
         json!({ "cid": cid_of(2), "expire_at": "2001-01-01T00:00:00Z" }),
@@ -107,7 +109,10 @@ fn an_imported_pin_outlasts_an_added_entry_with_its_content() {
     for (name, folder) in [("pinned", "mine"), ("requested", "mine"), ("restricted", "own")] {
         board.add_bytes(name, name, &["--into", folder]);
     }
-    board.runs(&format!("pin import {backup}/pinset-000001.ndjson; rm mine; rm own; removed --empty"));
+    board.put("copy", "restricted");
+    board.runs(&format!(
+        "rm copy; pin import {backup}/pinset-000001.ndjson; rm mine; rm own; removed --empty"
+    ));
     let kept = board.pinned_cids();
     assert!(kept.contains(&pinned) && kept.contains(&requested), "{kept:?}");
     assert_eq!(mark(board, &pinned), "false");
@@ -135,6 +140,9 @@ fn imported_requests_outlast_the_expiry_of_a_plain_pin_and_its_mark() {
     let other = Cluster::of(1);
     other.peers[0].runs(&import);
     assert_eq!(terms(&other.peers[0]), (json!("0001-01-01T00:00:00Z"), json!("false")));
+    let third = Cluster::of(1);
+    third.peers[0].runs(&import.replace("import ", "import --public "));
+    assert_eq!(mark(&third.peers[0], &cid), "true");
 }
 
 #[test]

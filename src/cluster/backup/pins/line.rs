@@ -10,7 +10,7 @@ use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_state::tree::transfer::{has_entry_marks, interim_time, lacks_entries, was_withheld, WITHHELD};
+use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, WITHHELD};
 use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid};
 use pinfold_state::{transfer, version, Pin, PinMode};
 use serde::Deserialize;
@@ -211,11 +211,7 @@ impl PinRestore {
             || is_left_to_entries && tree.needs(&pin.cid)?;
         let has_marks = brings_mark || entry_marks;
         let may_mark = self.rules.public && !(has_marks && tree.was_shared_again(mark_id(&pin.cid))?);
-        // The plain pin that an import has made for such entries does not hand its mark over to them.
-        let loses_own = |old: &Pin| {
-            is_left_to_entries && !old.only_requested && old.timestamp == interim_time(pin.timestamp.secs)
-        };
-        let is_marked_here = existing.as_ref().is_some_and(|old| old.mark().is_some() && !loses_own(old));
+        let is_marked_here = existing.as_ref().is_some_and(|old| old.mark().is_some());
         for request in pin.requests.iter_mut().filter(|_| !may_mark) {
             request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
         }

@@ -11,7 +11,9 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::Result;
 use pinfold_peer::pins::check_expiry;
 use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, AWAITS_ENTRIES};
-use pinfold_state::tree::{Lookup as _, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup as _, Viewer};
+use pinfold_state::tree::{
+    is_common, Lookup as _, NodePath, PlannedClaim, RestoreClaim, RestoreId, RestoreLookup as _, ROOT,
+};
 use pinfold_state::{Pin, PinMode};
 
 fn brings_entry_marks(entry: &ListEntry) -> bool {
@@ -37,7 +39,10 @@ impl Importer {
             return Ok(false);
         }
         let is_exported = self.restore.is_some() && matches!(entry, ListEntry::Object { .. });
-        Ok(!is_exported || pin.mode == PinMode::Direct || !self.files.tree.shows(existing, &Viewer::Other)?)
+        let is_open = |path: NodePath, _| Ok(path.area() == ROOT && is_common(path.access()));
+        Ok(!is_exported
+            || pin.mode == PinMode::Direct
+            || !self.files.tree.any_added(&existing.cid, is_open)?)
     }
 
     /// The id of the public mark that a line's entries bring, if the CID has a private one here. Blocks.

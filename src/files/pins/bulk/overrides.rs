@@ -45,9 +45,9 @@ pub(super) fn describe_new_pin(pin: &mut Pin, saved: &Pin) {
 
 /// Takes the expiry off a saved plain pin that is to stand for its requests too. Its public mark must not outlast that expiry,
 /// and becomes a private one, because the line of a public pin does not say whether its files are private.
-pub(super) fn stand_for_requests(pin: &mut Pin) {
+pub(super) fn stand_for_requests(pin: &mut Pin, options: &PinOptions) {
     let is_private = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(false));
-    let mark = pin.mark().map(|public| public && pin.has_public_request());
+    let mark = pin.mark().map(|public| public && (options.is_public() || pin.has_public_request()));
     if check_expiry(pin).is_err() {
         (pin.name, pin.metadata) = Default::default();
     }
