@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 33;
+pub const SPOKEN: u16 = 34;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -144,9 +144,12 @@ pub const DATED_UNFINISHED_FOLDERS: u16 = REQUESTED_DEPTH;
 /// From this version on, a CID's public mark goes to a common file rather than to an added entry in Removed.
 pub const MARKS_IN_USE: u16 = 33;
 
+/// From this version on, the preview that a restricted file loses stays hidden until it is collected.
+pub const HIDDEN_PREVIEWS: u16 = 34;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 33] = [
+const RELEASES: [((u64, u64), u16); 34] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -180,6 +183,7 @@ const RELEASES: [((u64, u64), u16); 33] = [
     ((0, 36), UNFINISHED_FOLDERS),
     ((0, 37), REQUESTED_DEPTH),
     ((0, 38), MARKS_IN_USE),
+    ((0, 41), HIDDEN_PREVIEWS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -346,9 +350,9 @@ mod tests {
             ("0.38.0", 33),
             ("0.39.0", 33),
             ("0.40.0", 33),
-            ("0.40.1", 33),
-            ("0.99.0+git", 33),
-            ("7.0.0", 33),
+            ("0.41.0", 34),
+            ("0.99.0+git", 34),
+            ("7.0.0", 34),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

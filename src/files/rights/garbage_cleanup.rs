@@ -74,11 +74,15 @@ impl Files {
             return Ok(());
         }
         let tree = self.tree.clone();
-        let forgetting = move |found: Result<(String, Node)>| -> Result<Option<Op>> {
-            let Some(cid) = found?.1.cid() else { return Ok(None) };
+        let hashes_of = |found: Result<(String, Node)>| match found {
+            Ok((_, node)) => [node.cid().map(Ok), node.preview.map(|preview| Ok(preview.0))],
+            Err(error) => [Some(Err(error)), None],
+        };
+        let forgetting = move |cid: Result<Cid>| -> Result<Option<Op>> {
+            let cid = cid?;
             Ok(hidden_garbage::contains(&tree, &cid)?.then_some(Op::ForgetGarbage(StoredCid(cid))))
         };
-        let common = self.tree.walk(ROOT).only(|node| is_common(node.access()));
+        let common = self.tree.walk(ROOT).only(|node| is_common(node.access())).flat_map(hashes_of).flatten();
         let mut ops = runtime::unblocked(common.map(forgetting).filter_map(Result::transpose));
         let mut batch = OpBatch::default();
         while let Some(op) = ops.try_next().await? {

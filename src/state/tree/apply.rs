@@ -442,6 +442,7 @@ impl<'d> TreeEditor<'d> {
         self.check_pins(&path.node)?;
         self.count_preview(&mut path, old.terms.preview.bytes)?;
         self.dirty_pins.extend(old.preview.map(|cid| (cid.0, false)));
+        self.hide_preview_if_restricted(&path, old.preview.filter(|_| old.preview != path.node.preview))?;
         if self.protects && path.area() == ROOT {
             self.note_attributes(&old, &path)?;
         }

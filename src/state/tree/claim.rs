@@ -278,6 +278,7 @@ impl TreeEditor<'_> {
                 origin.access.clone_from(&earlier.access);
             }
         }
+        self.hide_preview_if_restricted(&path, path.node.preview)?;
         let mut node = self.detach(path)?;
         node.entry.origin = Some(origin);
         node.entry.terms.claim = Claim::Unpinned(added);
@@ -309,7 +310,8 @@ impl TreeEditor<'_> {
         }
         let mut new = path.node.clone();
         new.entry.keeper = keeper;
-        new.entry.preview = new.preview.filter(|_| keeper.is_some());
+        let dropped = new.entry.preview.take_if(|_| keeper.is_none());
+        self.hide_preview_if_restricted(&path, dropped)?;
         if new.terms.claim == Claim::Unrecorded {
             new.entry.terms.claim = Claim::Ordinary;
         }

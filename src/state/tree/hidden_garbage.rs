@@ -1,10 +1,10 @@
-//! The hashes of restricted files and folders that have no entry any more, but whose blocks may still be stored.
+//! The hashes of restricted files, folders and previews that have no entry any more, but whose blocks may still be stored.
 //!
 //! Rights go by entries, so without this list anybody who knows such a CID could read the content until the
 //! next collection.
 
 use super::apply::TreeEditor;
-use super::{is_common, rows, EntryId, Lookup, NodePath, LINKED, REMOVED, ROOT};
+use super::{is_common, rows, EntryId, Lookup, NodePath, StoredCid, LINKED, REMOVED, ROOT};
 use crate::codec::check_cid;
 use crate::version;
 use cid::{Cid, Hash};
@@ -51,14 +51,35 @@ impl TreeEditor<'_> {
         self.txn.replace(key(cid), is_hidden.then(Vec::new))
     }
 
-    /// Call this before an entry is discarded, which ends its permissions. The content of a remnant lives on in the
-    /// entry that has moved.
-    pub(super) fn note_discard(&mut self, path: &NodePath) -> Result<()> {
-        if [ROOT, REMOVED, LINKED].contains(&path.area())
+    /// The content of a remnant lives on in the entry that has moved.
+    fn has_restricted_content(&self, path: &NodePath) -> Result<bool> {
+        Ok([ROOT, REMOVED, LINKED].contains(&path.area())
             && path.remnant().is_none()
-            && self.txn.speaks(version::HIDDEN_GARBAGE)?
-            && !is_common(self.txn.access(path)?.as_ref())
-        {
+            && !is_common(self.txn.access(path)?.as_ref()))
+    }
+
+    /// Call this before the entry at `path` loses its `preview`.
+    pub(super) fn hide_preview_if_restricted(
+        &mut self,
+        path: &NodePath,
+        preview: Option<StoredCid>,
+    ) -> Result<()> {
+        if preview.is_some() && self.has_restricted_content(path)? {
+            self.hide_preview(preview)?;
+        }
+        Ok(())
+    }
+
+    fn hide_preview(&mut self, preview: Option<StoredCid>) -> Result<()> {
+        match preview.filter(|cid| check_cid(&cid.0).is_ok()) {
+            Some(cid) if self.txn.speaks(version::HIDDEN_PREVIEWS)? => self.set_hidden_garbage(&cid.0, true),
+            _ => Ok(()),
+        }
+    }
+
+    /// Call this before an entry is discarded, which ends its permissions.
+    pub(super) fn note_discard(&mut self, path: &NodePath) -> Result<()> {
+        if self.txn.speaks(version::HIDDEN_GARBAGE)? && self.has_restricted_content(path)? {
             self.txn.replace(discard_key(path.node.id), Some(Vec::new()))?;
         }
         Ok(())
@@ -74,6 +95,7 @@ impl TreeEditor<'_> {
         if let Some(cid) = path.node.cid().filter(|cid| path.node.size > 0 && check_cid(cid).is_ok()) {
             self.set_hidden_garbage(&cid, true)?;
         }
+        self.hide_preview(path.node.preview)?;
         if top.id == path.node.id {
             self.txn.replace(discard_key(top.id), None)?;
         }

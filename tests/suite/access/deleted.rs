@@ -116,3 +116,36 @@ fn after_a_collection_every_board_serves_what_a_plain_pin_has_too() {
     collect(holder);
     becomes("a script", || admin.ask(other, &format!("GET /ipfs/{cid}"), "").1);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_preview_that_a_private_file_has_lost_opens_nothing_until_a_collection() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    hide_file(peer);
+    let admin = peer.add_user("boss", &[]);
+    let attach = |path: &str, picture: &str| {
+        let before = peer.lines("/allocations?tree=true");
+        assert_eq!(Login::default().ask(peer, &format!("PUT /previews/{path}"), picture).0, 204);
+        let mut pins = peer.lines("/allocations?tree=true");
+        pins.retain(|pin| before.iter().all(|known| known["cid"] != pin["cid"]));
+        pins[0]["cid"].as_str().expect("a CID").to_owned()
+    };
+    let file = peer.add_bytes("single", "alone", &["--into", "own"]);
+    let folder =
+        peer.does(&["add", "-Q", "--into", "own", &cluster.local("papers", &[("letter", "dear bank")])]);
+    peer.put("note", "for all");
+    let common = attach("note", "GIF89a common");
+    let hidden = [("diary", 1), ("diary", 2), ("single", 3), ("papers/letter", 4)]
+        .map(|(path, number)| attach(&format!("own/{path}"), &format!("GIF89a {number}")));
+    let read = |cid| admin.status(peer.rest(), &format!("GET /ipfs/{cid}"));
+    assert_eq!(read(&hidden[0]), 403, "the replaced one");
+    peer.runs(&format!("pin rm --ns {file}; pin rm --ns {folder}"));
+    assert_eq!([&hidden[2], &hidden[3]].map(read), [403; 2], "those of unpinned files");
+    peer.runs("rm own/diary note; removed --empty");
+    becomes(0, || peer.lines("/allocations?tree=true").len());
+    assert_eq!((hidden.each_ref().map(read), read(&common)), ([403; 4], 200));
+
+    collect(peer);
+    becomes([false; 4], || hidden.each_ref().map(|cid| is_refused(peer, &admin, cid)));
+}
