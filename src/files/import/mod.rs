@@ -53,7 +53,7 @@ use pinfold_state::tree::{
     Lookup as _, Node, NodePath, Op, RestoreId, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
 use pinfold_state::version;
-use queue::CommitQueue;
+use queue::{part_of, CommitQueue};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 
@@ -262,6 +262,7 @@ impl TreeMerge {
         let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
         if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
             self.queue.failed_pins.extend(saved.record.entry.pins());
+            self.queue.hide_left_out(part_of(&saved.record.entry)).await?;
             let name = saved.record.entry.name;
             self.queue.hides_names = self.reader.is_some();
             self.queue.fail(name, &Error::not_found("its folder is not in the backup"));
@@ -346,6 +347,7 @@ impl TreeMerge {
             _ => joined(&parent.path, &entry.name),
         };
         let (is_folder, name, pins) = (entry.is_folder(), entry.name.clone(), Vec::from_iter(entry.pins()));
+        let part = part_of(entry);
         let mut level = FolderLevel {
             saved_id: entry.id,
             path,
@@ -363,11 +365,13 @@ impl TreeMerge {
         };
         if matches!(parent.place, MergeTarget::Skipped) {
             self.queue.failed_pins.extend(pins.into_iter().filter(|_| !level.has_expired));
+            self.queue.hide_left_out(part).await?;
         } else {
             match Box::pin(self.place(saved, &mut level, may_defer)).await {
                 Err(error) if error.kind().is_deterministic() => {
                     self.queue.fail(level.path.clone(), &error);
                     self.queue.failed_pins.extend(pins);
+                    self.queue.hide_left_out(part).await?;
                     self.note_gap(&name).await?;
                 }
                 placed => placed?,

@@ -6,7 +6,7 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_state::tree::{Entry, EntryId, Lookup as _, Op, OpBatch};
+use pinfold_state::tree::{hidden_garbage, Entry, EntryId, Lookup as _, Op, OpBatch};
 use std::collections::{HashMap, HashSet};
 
 /// Most changes that are listed, in a full report and in a brief one; more are counted.
@@ -17,6 +17,12 @@ struct PlacedEntry {
     /// Its folder and the key of its name, if that folder's CID lists it.
     listed_as: Option<(EntryId, Vec<u8>)>,
     pins: Vec<Cid>,
+    part: Option<Cid>,
+}
+
+/// The content of an entry, if it lies inside the pin of an added folder. Empty files and folders are never private.
+pub(super) fn part_of(entry: &Entry) -> Option<Cid> {
+    entry.cid().filter(|_| entry.own_pin().is_none() && entry.size > 0)
 }
 
 pub(super) struct CommitQueue {
@@ -66,9 +72,21 @@ impl CommitQueue {
         change: MergeChange,
     ) -> Result<()> {
         let listed_as = to.has_saved_cid.then(|| (to.id, name.key.clone()));
-        self.placed.insert(self.items.len(), PlacedEntry { listed_as, pins: entry.pins().collect() });
+        self.placed.insert(
+            self.items.len(),
+            PlacedEntry { listed_as, pins: entry.pins().collect(), part: part_of(entry) },
+        );
         self.names.insert((to.id, name.key));
         self.push(ops, Some(change)).await
+    }
+
+    /// Keeps the [part](part_of) of an entry that does not come back hidden, if it is private.
+    pub(super) async fn hide_left_out(&mut self, part: Option<Cid>) -> Result<()> {
+        self.push(Vec::from_iter(self.hiding(part)?), None).await
+    }
+
+    fn hiding(&self, part: Option<Cid>) -> Result<Option<Op>> {
+        part.map_or(Ok(None), |cid| hidden_garbage::hiding_left_out(&self.files.tree, cid))
     }
 
     pub(super) fn is_reserved(&self, folder: EntryId, name: &Name) -> bool {
@@ -128,7 +146,12 @@ impl CommitQueue {
         };
         let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
         let refused = placed.iter().filter(|(index, _)| refusals[**index].is_some());
-        self.failed_pins.extend(refused.flat_map(|(_, entry)| &entry.pins));
+        let mut hiding = Vec::new();
+        for (_, entry) in refused {
+            self.failed_pins.extend(&entry.pins);
+            hiding.extend(self.hiding(entry.part)?);
+        }
+        self.files.commit(hiding).await?;
         for (change, refusal) in changes.into_iter().zip(refusals) {
             match (change, refusal) {
                 (Some(change), None) => self.record(change),

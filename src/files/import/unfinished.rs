@@ -10,9 +10,9 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::{runtime, Error, Result};
 use pinfold_state::roster::Token;
 use pinfold_state::tree::{
-    deleted_files, publicity, unfinished_folders, EntryId, Lookup as _, NodePath, Op, OpBatch, RestoreClaim,
-    RestoreId, RestoreLookup as _, RestoreStep, StoredCid, Tree, UnfinishedRestore, MAX_HIDDEN, REMOVED,
-    ROOT,
+    deleted_files, hidden_garbage, publicity, unfinished_folders, EntryId, Lookup as _, NodePath, Op,
+    OpBatch, RestoreClaim, RestoreId, RestoreLookup as _, RestoreStep, StoredCid, Tree, UnfinishedRestore,
+    MAX_HIDDEN, REMOVED, ROOT,
 };
 use pinfold_state::{version, Command, Pin};
 use serde::{Deserialize, Serialize};
@@ -259,7 +259,12 @@ impl Files {
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 if !self.tree.needs(&cid)? {
                     let pin = self.service.local.find(&cid)?;
-                    pin.filter(Pin::is_only_filed).inspect(|_| freed(StoredCid(cid)));
+                    if pin.is_some_and(|pin| pin.is_only_filed()) {
+                        freed(StoredCid(cid));
+                        let hiding =
+                            hidden_garbage::hiding_left_out(&self.tree, cid)?.filter(|_| claim.bytes > 0);
+                        self.push(&mut batch, Vec::from_iter(hiding)).await?;
+                    }
                 } else if is_complete && claim.was_public && !self.tree.was_shared_again(mark_id(&cid))? {
                     self.push(&mut batch, vec![Op::Restore(RestoreStep::NoteShared(mark_id(&cid)))]).await?;
                 }

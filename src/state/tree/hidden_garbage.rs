@@ -4,7 +4,9 @@
 //! next collection.
 
 use super::apply::TreeEditor;
-use super::{is_common, rows, EntryId, Lookup, NodePath, StoredCid, LINKED, REMOVED, ROOT};
+use super::{
+    is_common, rows, EntryId, Lookup, NodePath, Op, RestoreLookup, StoredCid, LINKED, REMOVED, ROOT,
+};
 use crate::codec::check_cid;
 use crate::version;
 use cid::{Cid, Hash};
@@ -23,6 +25,14 @@ fn discard_key(top: EntryId) -> Vec<u8> {
 
 pub fn contains(state: &impl Lookup, cid: &Cid) -> Result<bool> {
     Ok(check_cid(cid).is_ok() && state.row(&key(cid))?.is_some())
+}
+
+/// The operation for content that a restore leaves without an entry, if it is private. The restore hides it only until it ends.
+pub fn hiding_left_out(state: &impl RestoreLookup, cid: Cid) -> Result<Option<Op>> {
+    let is_private = check_cid(&cid).is_ok()
+        && state.is_hidden_by_restore(&cid)?
+        && state.speaks(version::HIDDEN_GARBAGE)?;
+    Ok(is_private.then_some(Op::HideGarbage(StoredCid(cid))))
 }
 
 pub fn is_empty(state: &impl Lookup) -> Result<bool> {

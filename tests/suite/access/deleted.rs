@@ -149,3 +149,24 @@ fn a_preview_that_a_private_file_has_lost_opens_nothing_until_a_collection() {
     collect(peer);
     becomes([false; 4], || hidden.each_ref().map(|cid| is_refused(peer, &admin, cid)));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn what_a_restore_refuses_opens_nothing_until_a_collection() {
+    let cluster = opened();
+    let (peer, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    let diary = hide_file(peer).0.to_string();
+    let files = [("letter", "hi"), ("sub/will", "all that I have goes to my cat")];
+    peer.does(&["add", "--into", "own", &cluster.local("papers", &files)]);
+    let (will, admin) = (peer.does(&["ls", "--cid", "own/papers/sub/will"]), peer.add_user("boss", &[]));
+    peer.runs(&format!("backup --content {backup}; rm own/diary own/papers; removed --empty"));
+    becomes(0, || peer.pinned_cids().len());
+    collect(peer);
+    becomes([false; 2], || [&diary, &will].map(|cid| is_refused(peer, &admin, cid)));
+
+    peer.runs("quota own 5B");
+    peer.refuses(&["restore", &backup], "own/diary");
+    assert_eq!([&diary, &will].map(|cid| admin.status(peer.rest(), &format!("GET /ipfs/{cid}"))), [403; 2]);
+    peer.runs(&format!("quota own 1MB; restore {backup}"));
+    assert_eq!(peer.does(&["cat", "own/papers/sub/will"]), files[1].1);
+}
