@@ -44,7 +44,10 @@ fn holders(peer: &Peer, cid: &str) -> Vec<String> {
 /// Waits until a pin has two copies, one of them on `board`.
 fn wait_on(board: &Peer, cid: &str) {
     board.names("");
-    becomes((2, true), || (holders(board, cid).len(), holders(board, cid).contains(&board.id())));
+    becomes((2, true), || {
+        let holders = holders(board, cid);
+        (holders.len(), holders.contains(&board.id()))
+    });
     board.wait_status(cid, "pinned", 2);
 }
 
