@@ -247,6 +247,10 @@ pub fn discard(client: &Client, out: &mut Output) -> Outcome {
                     "{cid} has got a private mark, because its file may have been private: {advice}\n"
                 ))?;
             }
+            if answer["had_private_files"] == true {
+                let advice = here("run `pinfold ipfs gc`");
+                writeln!(io::stderr(), "users who know their CIDs may still read the private files that have not come back: {advice}")?;
+            }
             Ok(())
         }
     }

@@ -43,8 +43,8 @@ pub mod uploads;
 
 pub(crate) use dag::{entry_of, folder_body};
 pub use import::{
-    mark_id, offer_id, token_id, Adoption, ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry,
-    SavedFingerprints, TreeReport, TreeRules, RESTORE_KEPT_FOR,
+    mark_id, offer_id, token_id, Adoption, ChangeKind, DiscardedRestores, MergeChange, MergeRequest,
+    SavedContent, SavedEntry, SavedFingerprints, TreeReport, TreeRules, RESTORE_KEPT_FOR,
 };
 pub use links::to_files::LinkOptions;
 pub(crate) use links::to_pins::link_to_pin;

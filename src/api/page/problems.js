@@ -111,6 +111,7 @@ function foldedEffects(effects) {
 }
 
 async function discardRestores() {
-  const effect = "The files that are back stay. The rest has to be read from the backup again, and a restore that is still running stops.";
-  if (await agreed(["Discard the unfinished restore?"], "Discard", effect)) await ask("restore", "DELETE");
+  const effect = "The files that are back stay. The rest has to be read from the backup again, and a restore that is still running stops. "
+    + "Users who know the CIDs of its private files may read them until you run `pinfold ipfs gc` on a board.";
+  if (await agreed(["Discard the unfinished restore?"], "Discard", sentence(effect))) await ask("restore", "DELETE");
 }

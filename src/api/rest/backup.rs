@@ -79,9 +79,13 @@ impl Rest {
     }
 
     pub(super) async fn discard_restores(&self, call: &RestCall) -> Result<Response> {
-        let (discarded, withheld) = self.editing(call).await?.discard_restores().await?;
-        let withheld = Vec::from_iter(withheld.iter().map(ToString::to_string));
-        answer(&serde_json::json!({ "discarded": discarded, "withheld": withheld }))
+        let discarded = self.editing(call).await?.discard_restores().await?;
+        let withheld = Vec::from_iter(discarded.withheld.iter().map(ToString::to_string));
+        answer(&serde_json::json!({
+            "discarded": discarded.count,
+            "withheld": withheld,
+            "had_private_files": discarded.had_private_files,
+        }))
     }
 
     pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {

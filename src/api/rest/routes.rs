@@ -201,7 +201,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.stored_blocks(call).await;
         POST "/restore/plan" Owner Pinfold Holders "For `pinfold restore --dry-run`: which pins would be refused, or get fewer copies.",
             |api, call| api.plan_restore(call).await;
-        DELETE "/restore" Owner Pinfold Holders "Gives up the content that unfinished restores and imports have not put in place. `withheld` lists the pins that have got a private mark.",
+        DELETE "/restore" Owner Pinfold Holders "Gives up the content that unfinished restores and imports have not put in place. `withheld` lists the pins that have got a private mark, and `had_private_files` says that a garbage collection should follow.",
             |api, call| api.discard_restores(&call).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;

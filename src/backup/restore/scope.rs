@@ -257,6 +257,10 @@ impl RestoreScope {
         self.left_out.contains(&key(pin))
     }
 
+    pub fn leaves_out_any_files(&self) -> bool {
+        !self.left_out.is_empty()
+    }
+
     /// The wanted files of a pin; `None` if the whole pin is wanted.
     pub fn parts(&self, cid: &Cid) -> Option<&[Cid]> {
         self.parts.get(&key(cid)).map(Vec::as_slice)

@@ -28,7 +28,8 @@ pub fn merge(
 ) -> Outcome<Option<TreeReport>> {
     let Some(file) = saved.tree() else { return Ok(None) };
     // Without claims, the restore makes plain pins itself, which the entries have to take over.
-    let has_claims = older_boards::older(client, older_boards::RESTORE_CLAIMS).is_none();
+    let spares_pins =
+        scope.leaves_out_any_files() && older_boards::older(client, older_boards::RESTORE_CLAIMS).is_none();
     let entries = records(file).filter_map(|located| {
         let mut located = match located {
             Ok(located) => located,
@@ -42,7 +43,7 @@ pub fn merge(
         }
         // The plain pin of an earlier import may keep the only copy of the other files.
         if let Some(pin) =
-            located.record.entry.keeper.filter(|pin| has_claims && scope.leaves_out_files_of(&pin.0))
+            located.record.entry.keeper.filter(|pin| spares_pins && scope.leaves_out_files_of(&pin.0))
         {
             located.record.disown(pin);
         }

@@ -11,8 +11,8 @@ use pinfold_state::public::PublicChange;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
-    publicity, saved_marks, Claim, EntryId, Lookup as _, Node, NodePath, Op, RestoreLookup as _, StoredCid,
-    ROOT,
+    is_common, publicity, saved_marks, Claim, EntryId, Lookup as _, Node, NodePath, Op, RestoreLookup as _,
+    StoredCid, ROOT,
 };
 use pinfold_state::{Pin, PinReader};
 use std::collections::HashSet;
@@ -60,8 +60,8 @@ impl Files {
         // A plain pin would get the mark, and keep it when the files have gone.
         let is_unmarked = |pin: Pin| pin.only_requested && pin.mark().is_none();
         for cid in pins {
-            let is_common = |path: NodePath| publicity::is_whole_and_common(&path, &cid, tree, &mirroring);
-            if self.service.local.find(&cid)?.is_some_and(is_unmarked) && tree.any_user(&cid, is_common)? {
+            let is_shareable = |path: NodePath| publicity::is_whole_and_common(&path, &cid, tree, &mirroring);
+            if self.service.local.find(&cid)?.is_some_and(is_unmarked) && tree.any_user(&cid, is_shareable)? {
                 marked.push(cid);
             }
         }
@@ -158,7 +158,8 @@ impl TreeMerge {
                     saved_marks::marking_files(&cid, true, &tree)?
                 }
                 // A later run may complete the entry.
-                None => continue,
+                None if path.area() == ROOT && is_common(path.access()) => continue,
+                None => None,
             };
             let is_unmarked = marked.contains(&cid)
                 || self.files.service.local.find(&cid)?.is_some_and(|pin| pin.mark().is_none());
@@ -170,7 +171,13 @@ impl TreeMerge {
             self.queue.push(ops, None).await?;
         }
         self.queue.flush().await?;
-        self.files.audit_marks(marked.len()).await;
+        // The state refuses the mark of an entry that has changed meanwhile.
+        let mut count = 0;
+        for cid in &marked {
+            count +=
+                usize::from(self.files.service.local.find(cid)?.is_some_and(|pin| pin.mark() == Some(true)));
+        }
+        self.files.audit_marks(count).await;
         Ok(())
     }
 

@@ -35,7 +35,7 @@ mod visibility;
 pub use adoption::Adoption;
 pub use report::{ChangeKind, MergeChange, TreeReport};
 pub use sharing::offer_id;
-pub use unfinished::{mark_id, token_id, SavedFingerprints, RESTORE_KEPT_FOR};
+pub use unfinished::{mark_id, token_id, DiscardedRestores, SavedFingerprints, RESTORE_KEPT_FOR};
 
 use super::place::IncomingEntry;
 use super::{joined, new_id, Files, OnConflict, WriteTarget};
@@ -53,7 +53,7 @@ use pinfold_state::tree::{
     Lookup as _, Node, NodePath, Op, RestoreId, RestoreLookup as _, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
 use pinfold_state::version;
-use queue::{part_of, CommitQueue};
+use queue::{CommitQueue, EntryContent};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 
@@ -221,7 +221,7 @@ impl Files {
             sharing: sharing::LaterSharing::find(&files, rules.shared.as_deref())?,
             has_shared_origin: false,
             namesakes: files.namesakes(&rules)?,
-            queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
+            queue: CommitQueue::new(files.clone(), &rules, reader.is_some()),
             reader,
             files,
             rules,
@@ -261,8 +261,7 @@ impl TreeMerge {
         self.files_read += u64::from(!saved.record.entry.is_folder());
         let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
         if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
-            self.queue.failed_pins.extend(saved.record.entry.pins());
-            self.queue.hide_left_out(part_of(&saved.record.entry)).await?;
+            self.queue.leave_out(EntryContent::of(&saved.record.entry)).await?;
             let name = saved.record.entry.name;
             self.queue.hides_names = self.reader.is_some();
             self.queue.fail(name, &Error::not_found("its folder is not in the backup"));
@@ -346,8 +345,7 @@ impl TreeMerge {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
             _ => joined(&parent.path, &entry.name),
         };
-        let (is_folder, name, pins) = (entry.is_folder(), entry.name.clone(), Vec::from_iter(entry.pins()));
-        let part = part_of(entry);
+        let (is_folder, name, mut content) = (entry.is_folder(), entry.name.clone(), EntryContent::of(entry));
         let mut level = FolderLevel {
             saved_id: entry.id,
             path,
@@ -364,14 +362,13 @@ impl TreeMerge {
             deferred: Vec::new(),
         };
         if matches!(parent.place, MergeTarget::Skipped) {
-            self.queue.failed_pins.extend(pins.into_iter().filter(|_| !level.has_expired));
-            self.queue.hide_left_out(part).await?;
+            content.pins.retain(|_| !level.has_expired);
+            self.queue.leave_out(content).await?;
         } else {
             match Box::pin(self.place(saved, &mut level, may_defer)).await {
                 Err(error) if error.kind().is_deterministic() => {
                     self.queue.fail(level.path.clone(), &error);
-                    self.queue.failed_pins.extend(pins);
-                    self.queue.hide_left_out(part).await?;
+                    self.queue.leave_out(content).await?;
                     self.note_gap(&name).await?;
                 }
                 placed => placed?,

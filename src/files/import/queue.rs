@@ -1,7 +1,7 @@
 //! Collects the operations of many entries into batches, and reports each entry's outcome.
 
 use super::half_restored::dropping_cid;
-use super::{ChangeKind, Destination, MergeChange, TreeReport};
+use super::{ChangeKind, Destination, MergeChange, TreeReport, TreeRules};
 use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -16,13 +16,19 @@ const MAX_LISTED_BRIEFLY: usize = 500;
 struct PlacedEntry {
     /// Its folder and the key of its name, if that folder's CID lists it.
     listed_as: Option<(EntryId, Vec<u8>)>,
-    pins: Vec<Cid>,
-    part: Option<Cid>,
+    content: EntryContent,
 }
 
-/// The content of an entry, if it lies inside the pin of an added folder. Empty files and folders are never private.
-pub(super) fn part_of(entry: &Entry) -> Option<Cid> {
-    entry.cid().filter(|_| entry.own_pin().is_none() && entry.size > 0)
+/// What has to be looked after if an entry does not come back.
+pub(super) struct EntryContent {
+    pub pins: Vec<Cid>,
+    inner: Option<Cid>,
+}
+
+impl EntryContent {
+    pub(super) fn of(entry: &Entry) -> EntryContent {
+        EntryContent { pins: entry.pins().collect(), inner: entry.inner_content() }
+    }
 }
 
 pub(super) struct CommitQueue {
@@ -37,6 +43,8 @@ pub(super) struct CommitQueue {
     /// The pins of the entries that have not come back.
     pub(super) failed_pins: HashSet<Cid>,
     is_dry_run: bool,
+    /// An import brings no blocks, and its next run would be refused what this one has hidden.
+    hides_left_out: bool,
     has_committed: bool,
     report: TreeReport,
     max_listed: usize,
@@ -45,7 +53,7 @@ pub(super) struct CommitQueue {
 }
 
 impl CommitQueue {
-    pub(super) fn new(files: Files, is_dry_run: bool, is_brief: bool) -> CommitQueue {
+    pub(super) fn new(files: Files, rules: &TreeRules, is_brief: bool) -> CommitQueue {
         let (batch, items, names, placed, failed_pins, report) = Default::default();
         let max_listed = if is_brief { MAX_LISTED_BRIEFLY } else { MAX_LISTED };
         CommitQueue {
@@ -55,7 +63,8 @@ impl CommitQueue {
             names,
             placed,
             failed_pins,
-            is_dry_run,
+            is_dry_run: rules.dry_run,
+            hides_left_out: rules.is_restore(),
             has_committed: false,
             report,
             max_listed,
@@ -72,21 +81,24 @@ impl CommitQueue {
         change: MergeChange,
     ) -> Result<()> {
         let listed_as = to.has_saved_cid.then(|| (to.id, name.key.clone()));
-        self.placed.insert(
-            self.items.len(),
-            PlacedEntry { listed_as, pins: entry.pins().collect(), part: part_of(entry) },
-        );
+        self.placed.insert(self.items.len(), PlacedEntry { listed_as, content: EntryContent::of(entry) });
         self.names.insert((to.id, name.key));
         self.push(ops, Some(change)).await
     }
 
-    /// Keeps the [part](part_of) of an entry that does not come back hidden, if it is private.
-    pub(super) async fn hide_left_out(&mut self, part: Option<Cid>) -> Result<()> {
-        self.push(Vec::from_iter(self.hiding(part)?), None).await
+    /// Call this for an entry that does not come back.
+    pub(super) async fn leave_out(&mut self, content: EntryContent) -> Result<()> {
+        let hiding = self.leaving_out(content)?;
+        self.push(Vec::from_iter(hiding), None).await
     }
 
-    fn hiding(&self, part: Option<Cid>) -> Result<Option<Op>> {
-        part.map_or(Ok(None), |cid| hidden_garbage::hiding_left_out(&self.files.tree, cid))
+    /// Records the failed pins, and returns the operation that keeps private content hidden.
+    fn leaving_out(&mut self, content: EntryContent) -> Result<Option<Op>> {
+        self.failed_pins.extend(content.pins);
+        content
+            .inner
+            .filter(|_| self.hides_left_out)
+            .map_or(Ok(None), |cid| hidden_garbage::hiding_left_out(&self.files.tree, cid))
     }
 
     pub(super) fn is_reserved(&self, folder: EntryId, name: &Name) -> bool {
@@ -145,11 +157,10 @@ impl CommitQueue {
             _ => Ok(None),
         };
         let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
-        let refused = placed.iter().filter(|(index, _)| refusals[**index].is_some());
+        let refused = placed.into_iter().filter(|(index, _)| refusals[*index].is_some());
         let mut hiding = Vec::new();
         for (_, entry) in refused {
-            self.failed_pins.extend(&entry.pins);
-            hiding.extend(self.hiding(entry.part)?);
+            hiding.extend(self.leaving_out(entry.content)?);
         }
         self.files.commit(hiding).await?;
         for (change, refusal) in changes.into_iter().zip(refusals) {

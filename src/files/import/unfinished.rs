@@ -33,6 +33,16 @@ pub struct SavedFingerprints {
     pub fingerprints: Vec<u64>,
 }
 
+/// The result of [`Files::discard_restores`].
+pub struct DiscardedRestores {
+    /// All imports without claims count as one.
+    pub count: usize,
+    /// The pins that have got a private mark.
+    pub withheld: Vec<Cid>,
+    /// Whether they had private files, some of which can be read by their CIDs until a collection.
+    pub had_private_files: bool,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
     Discarded,
@@ -313,10 +323,9 @@ impl Files {
         Ok(())
     }
 
-    /// Gives up what unfinished restores have not put in place. Returns their number, in which all imports without claims
-    /// count as one, and the pins that have got a private mark.
+    /// Gives up what unfinished restores have not put in place.
     #[boxed]
-    pub async fn discard_restores(&self) -> Result<(usize, Vec<Cid>)> {
+    pub async fn discard_restores(&self) -> Result<DiscardedRestores> {
         self.principal.check_admin("end a restore")?;
         let (restores, unclaimed) = (self.tree.restores()?, self.unclaimed_pins().await?);
         let count = restores.len().max(usize::from(!unclaimed.is_empty()));
@@ -324,13 +333,13 @@ impl Files {
         for _ in 0..count {
             self.audit("discarded an unfinished restore").await;
         }
-        let withheld = self.hidden_pins().await?;
+        let (withheld, had_private_files) = (self.hidden_pins().await?, self.tree.hides_restored()?);
         self.withhold(withheld.clone()).await?;
         self.give_up(unclaimed.into_iter().map(|(pin, _)| pin).collect()).await?;
         for (id, _) in &restores {
             self.end_restore(*id, false, &mut drop).await?;
         }
-        Ok((count, withheld))
+        Ok(DiscardedRestores { count, withheld, had_private_files })
     }
 
     async fn is_abandoned(&self, last_run: Timestamp) -> Result<bool> {

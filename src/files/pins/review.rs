@@ -47,6 +47,8 @@ struct PinUsage {
     has_removed: bool,
     /// The highest number of copies that the folders of those files have.
     for_removed: Option<ReplicationFactors>,
+    /// A folder in Removed has the pin's CID.
+    has_removed_folder: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless the number
     /// varies within the folder.
     whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
@@ -129,6 +131,7 @@ impl Files {
             let is_removed =
                 is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
             users.has_removed |= is_removed;
+            users.has_removed_folder |= !is_part && path.area() == REMOVED && path.node.is_folder();
             if let Some(origin) =
                 path.top().and_then(|top| top.origin.as_ref()).filter(|_| is_removed && path.is_promised())
             {
@@ -155,6 +158,13 @@ impl Files {
             Ok(false)
         })?;
         Ok(users)
+    }
+
+    /// Whether a pin may have files that no entry needs. A half-restored folder has the CID of all of them, even in Removed.
+    fn may_keep_too_much(&self, pin: &Cid, users: &PinUsage) -> Result<bool> {
+        Ok(!users.is_whole
+            || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, pin)?
+            || users.has_removed_folder && deleted_files::may_be_missing(&self.tree, pin)?)
     }
 
     fn judge(&self, pin: Pin) -> Result<Option<PinRequirement>> {
@@ -190,9 +200,7 @@ impl Files {
             && users.permissions.len() > 1
             && self.service.local.checks_claims()
             && !self.private_content_of(&pin.cid)?.is_empty();
-        let is_outdated = may_change
-            && (!users.is_whole
-                || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, &pin.cid)?);
+        let is_outdated = may_change && self.may_keep_too_much(&pin.cid, &users)?;
         // The default is a setting of whichever board leads, so it never lowers a number. Nor does it
         // overrule a `pin add` that an earlier release applied to the file.
         let factors = if users.is_explicit && (is_own || self.service.local.has_claims()) {

@@ -267,8 +267,7 @@ impl Files {
         for (folder, ..) in &folders {
             for found in self.tree.walk(*folder).only(may_be_private) {
                 let (_, node) = found?;
-                // Empty files and folders are never private.
-                let cid = node.cid().filter(|_| node.own_pin().is_none() && node.size > 0);
+                let cid = node.inner_content();
                 entries.extend(cid.map(|cid| (index.hasher.hash_one(cid.hash().digest()), node.id)));
             }
         }

@@ -277,6 +277,11 @@ impl Entry {
         self.cid().filter(|cid| self.keeper == Some(StoredCid(*cid)))
     }
 
+    /// The content that no pin of its own would hide. Empty files and folders have none, since they are never private.
+    pub fn inner_content(&self) -> Option<Cid> {
+        self.cid().filter(|_| self.own_pin().is_none() && self.size > 0)
+    }
+
     pub fn check(&self) -> Result<()> {
         self.pins().try_for_each(|cid| check_cid(&cid))?;
         self.copies.map_or(Ok(()), ReplicationFactors::check)?;

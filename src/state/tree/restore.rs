@@ -163,6 +163,11 @@ pub trait RestoreLookup: Lookup {
         Ok(pin.is_only_filed() && self.restore_claim(&pin.cid)?.is_some() && !self.needs(&pin.cid)?)
     }
 
+    /// Whether a pin has a private mark that does not come with a restore's claim.
+    fn has_own_private_mark(&self, pin: &Pin) -> Result<bool> {
+        Ok(pin.mark() == Some(false) && !self.is_only_restored(pin)?)
+    }
+
     /// Whether unfinished restores hide any content.
     fn hides_restored(&self) -> Result<bool> {
         Ok(!self.rows(rows::RESTORE_HIDDEN, b"", 1)?.is_empty())

@@ -68,8 +68,11 @@ fn a_stopped_restore_can_be_discarded() {
     let peer = &cluster.peers[0];
     assert_eq!(peer.ctl(&["restore"]).status.code(), Some(2));
     peer.refuses(&["pin", "rm", &cid], "restore --discard");
-    assert_eq!(peer.does(&["restore", "--discard"]), "discarded 1 unfinished restore");
+    let said = peer.ctl(&["restore", "--discard"]);
+    assert!(said.status.success() && said.stdout == b"discarded 1 unfinished restore\n", "{said:?}");
+    assert!(String::from_utf8_lossy(&said.stderr).contains("ipfs gc`"), "{said:?}");
     assert!(!survives_a_collection(peer, &cid) && !is_unfinished(peer));
+    assert!(peer.ctl(&["restore", "--discard"]).stderr.is_empty());
 }
 
 #[test]

@@ -72,6 +72,20 @@ fn one_new_board_takes_everything_and_a_second_gets_its_copies() {
 }
 
 #[test]
+fn a_pin_for_every_board_lacks_none_beside_a_file_that_wants_more() {
+    let (old, new) = (Cluster::of(1), Cluster::of(1));
+    let cid = old.peers[0].add_bytes("file", "one", &["--no-pin"]);
+    old.peers[0].runs(&format!("pin add --rmin=-1 --rmax=-1 {cid}"));
+    let (wanting, peer) = (Cluster::of(2), &new.peers[0]);
+    wanting.peers[0].add_bytes("file", "one", &["--rmin=2", "--rmax=2"]);
+    let (_, report) = restore_as_previewed(peer, &backup_of(&wanting));
+    assert!(report["notes"].to_string().contains("too few boards"), "{report}");
+    let (code, report) = restore_as_previewed(peer, &backup_of(&old));
+    assert!(code == 0 && !report["notes"].to_string().contains("too few boards"), "{report}");
+    assert_eq!(peer.json("GET", &format!("/allocations/{cid}"))["replication_factor_min"], -1);
+}
+
+#[test]
 fn a_folder_goes_to_another_zone_if_it_fits_only_there() {
     let (old, new) = (Cluster::of(1), boards(&[10, 100], true));
     put(&old.peers[0], "Films", "1", 12 * MEGABYTE);

@@ -391,6 +391,28 @@ fn a_list_from_standard_input_outlasts_a_stopped_import() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn an_admin_on_the_network_repeats_an_import_that_has_refused_private_files() {
+    let (source, target) = (home(&json!({})), home(&json!({})));
+    let (board, other, backup) = (&source.peers[0], &target.peers[0], source.local("backup", &[]));
+    board.add_user("ann", &[]);
+    other.add_user("ann", &[]);
+    let trip = source.local("trip", &FILES);
+    board.runs(&format!("mkdir own; access own --owner ann; add -r --into own {trip}; backup {backup}"));
+    other.runs(&format!("mkdir own; access own --owner ann; quota own 1B; add -r --no-pin {trip}"));
+    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    let import = || other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+    let refused = import();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("not restored: own/trip"), "{refused:?}");
+    other.runs("quota own 1MB");
+    let imported = import();
+    assert!(imported.status.success(), "{imported:?}");
+    assert_eq!(other.read("own/trip/in/z"), "four");
+    assert_is_finished(other);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn an_admin_on_the_network_imports_private_files_beside_another_restore() {
     let cluster = home(&json!({}));
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));

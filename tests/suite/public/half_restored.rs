@@ -275,3 +275,18 @@ fn a_restore_names_the_folder_in_which_its_list_ends() {
     let cut = without_last_file(&format!("{backup}/pinset-000001.ndjson"));
     board.refuses(&["restore", &cut], "trip/in: the list ends in the middle");
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn in_removed_it_keeps_only_the_files_that_have_come_back() {
+    let cluster = half_restored();
+    let board = &cluster.peers[0];
+    let folder = board.does(&["add", "-Qr", "--no-pin", &cluster.local("trip", &[])]);
+    let is_pinned = || board.request("GET", &format!("/allocations/{folder}")).expect("an answer").0 == 200;
+    board.runs("rm trip");
+    assert!(is_pinned());
+    board.runs("restore --discard");
+    becomes(false, is_pinned);
+    board.runs("ipfs gc; removed --restore trip");
+    assert_eq!(board.read("trip/a"), "one");
+}

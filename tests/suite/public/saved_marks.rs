@@ -201,6 +201,19 @@ fn neither_a_file_nor_its_copy_gets_a_mark_if_its_folder_is_restricted_by_now() 
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn a_file_that_was_restricted_during_one_restore_gets_no_mark_from_the_next() {
+    let (_source, backup, contents) = saved(&["pin,public-file"]);
+    let cluster = Cluster::of(1);
+    let board = &cluster.peers[0];
+    board.add_user("ann", &[]);
+    board.runs(&format!("restore --no-accounts {backup}; mv files/pin,public-file ann"));
+    board.runs(&format!("restore --accounts {backup}; mv ann/pin,public-file files"));
+    board.runs(&format!("restore --accounts {backup}"));
+    assert_eq!(mark(board, &contents[0].cid), json!(null));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn a_saved_mark_does_not_replace_a_private_one() {
     let (_source, backup, contents) = saved(&["pin,public-file", "private-pin,public-file"]);
     let Content { case, cid, .. } = &contents[0];

@@ -83,7 +83,7 @@ impl PendingLine {
     pub fn min_copies(&self) -> i32 {
         match &self.existing {
             Some(old) if old.only_requested && !self.is_for_files => {
-                old.replication_min.max(self.pin.replication_min)
+                old.factors().highest(self.pin.factors()).0
             }
             old => old.as_ref().unwrap_or(&self.pin).replication_min,
         }
@@ -204,7 +204,7 @@ impl PinRestore {
             pin.set_mark(pin.private_mark());
         }
         let is_public = pin.mark() == Some(true) && !is_superseded;
-        let is_private_here = existing.as_ref().is_some_and(|old| !is_restored && old.mark() == Some(false));
+        let is_private_here = existing.as_ref().map_or(Ok(false), |old| tree.has_own_private_mark(old))?;
         let brings_mark = is_public
             || pin.has_public_request()
             || entry_marks && is_private_here

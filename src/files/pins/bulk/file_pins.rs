@@ -50,9 +50,8 @@ impl Importer {
         if !brings_entry_marks(entry) {
             return Ok(None);
         }
-        let private = self.files.service.local.find(cid)?.filter(|old| old.mark() == Some(false));
-        let Some(private) = private else { return Ok(None) };
-        Ok((!self.files.tree.is_only_restored(&private)?).then(|| mark_id(cid)))
+        let Some(existing) = self.files.service.local.find(cid)? else { return Ok(None) };
+        Ok(self.files.tree.has_own_private_mark(&existing)?.then(|| mark_id(cid)))
     }
 
     /// Whether the new plain pin of a line would share files that were private or in Removed. Blocks.
