@@ -192,7 +192,7 @@ mod public {
     mod privacy;
     mod providers;
     mod restore_search;
-    mod restoring;
+    pub mod restoring;
     mod saved_marks;
     mod saved_settings;
     mod withheld_lines;

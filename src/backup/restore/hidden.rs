@@ -7,7 +7,9 @@ use pinfold_client::failure::Outcome;
 use pinfold_client::Client;
 use pinfold_files::SavedFingerprints;
 use pinfold_ipfs::unixfs::hash::inline_content;
-use pinfold_state::tree::{content_fingerprint, EntryId, RestoreId, REMOVED, ROOT};
+use pinfold_state::tree::{
+    content_fingerprint, folder_fingerprint, EntryId, RestoreId, StoredCid, REMOVED, ROOT,
+};
 use serde::de::IgnoredAny;
 use std::collections::HashSet;
 
@@ -45,9 +47,10 @@ impl SavedFiles {
             }
         }
         // The pin of an added folder has the file too, and is no entry's CID once the folder has changed.
-        let keeper = entry.keeper.filter(|_| entry.is_bundled()).map(|pin| content_fingerprint(&pin.0));
-        if let Some(keeper) = keeper.filter(|keeper| self.keepers.insert((self.open_folder, *keeper))) {
-            self.add_fingerprint(keeper);
+        let Some(StoredCid(pin)) = entry.keeper.filter(|_| entry.is_bundled()) else { return };
+        if self.keepers.insert((self.open_folder, content_fingerprint(&pin))) {
+            self.add_fingerprint(content_fingerprint(&pin));
+            self.add_fingerprint(folder_fingerprint(&pin));
         }
     }
 

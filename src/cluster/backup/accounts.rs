@@ -127,9 +127,12 @@ impl BackupService {
                     .missing
                     .push(format!("{what}: that path is missing, or has different content here")),
                 Some(_) if !report.lacks(&what) => {}
-                Some(id) if self.is_restricted_since(entry, id)? => report.missing.push(format!(
-                    "{what}: it is in a restricted folder here, so check it and mark it again"
-                )),
+                Some(id) if self.is_restricted_since(entry, id)? => {
+                    self.commit_linked(self.local.tree().noting_shared([entry.id])?).await?;
+                    report.missing.push(format!(
+                        "{what}: it is in a restricted folder here, so check it and mark it again"
+                    ));
+                }
                 Some(id) => {
                     if FolderTotals::differing(entry.totals, self.local.tree(), id).await?.is_some() {
                         report.missing.push(format!(

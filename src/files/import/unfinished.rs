@@ -267,7 +267,11 @@ impl Files {
             }
             self.mark_restored(marked).await?;
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
-                if !self.tree.needs(&cid)? {
+                let is_needed = self.tree.needs(&cid)?;
+                if claim.bytes > 0 && (is_partial || !is_needed) {
+                    self.hide_left_out_files(cid, &mut batch).await?;
+                }
+                if !is_needed {
                     let pin = self.service.local.find(&cid)?;
                     if pin.is_some_and(|pin| pin.is_only_filed()) {
                         freed(StoredCid(cid));

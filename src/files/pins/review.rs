@@ -47,8 +47,8 @@ struct PinUsage {
     has_removed: bool,
     /// The highest number of copies that the folders of those files have.
     for_removed: Option<ReplicationFactors>,
-    /// A folder in Removed has the pin's CID.
-    has_removed_folder: bool,
+    /// A folder in the tree or in Removed has the pin's CID.
+    has_folder: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless the number
     /// varies within the folder.
     whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
@@ -131,7 +131,7 @@ impl Files {
             let is_removed =
                 is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
             users.has_removed |= is_removed;
-            users.has_removed_folder |= !is_part && path.area() == REMOVED && path.node.is_folder();
+            users.has_folder |= !is_part && [ROOT, REMOVED].contains(&path.area()) && path.node.is_folder();
             if let Some(origin) =
                 path.top().and_then(|top| top.origin.as_ref()).filter(|_| is_removed && path.is_promised())
             {
@@ -160,19 +160,14 @@ impl Files {
         Ok(users)
     }
 
-    /// Whether a pin may have files that no entry needs. A half-restored folder has the CID of all of them, even in Removed.
-    fn may_keep_too_much(&self, pin: &Cid, users: &PinUsage) -> Result<bool> {
-        Ok(!users.is_whole
-            || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, pin)?
-            || users.has_removed_folder && deleted_files::may_be_missing(&self.tree, pin)?)
-    }
-
     fn judge(&self, pin: Pin) -> Result<Option<PinRequirement>> {
         let Some(files) = ClaimShares::of(&self.tree, &pin)?.files else { return Ok(None) };
         let users = self.users_of(pin.cid)?;
         let is_own = pin.is_only_filed();
         let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > crate::now();
-        let may_change = users.has_parts
+        // Such a folder has the CID of all its files, even if none of them has come back.
+        let may_be_half_restored = users.has_folder && deleted_files::may_be_missing(&self.tree, &pin.cid)?;
+        let may_change = (users.has_parts || may_be_half_restored)
             && is_own
             && !deleted_files::awaits_entries(&self.tree, &pin.cid)?
             && !links(&*self.tree.0)?.iter().any(is_open);
@@ -200,7 +195,10 @@ impl Files {
             && users.permissions.len() > 1
             && self.service.local.checks_claims()
             && !self.private_content_of(&pin.cid)?.is_empty();
-        let is_outdated = may_change && self.may_keep_too_much(&pin.cid, &users)?;
+        let is_outdated = may_change
+            && (!users.is_whole
+                || may_be_half_restored
+                || !users.whole_folders.is_empty() && deleted_files::are_in(&self.tree, &pin.cid)?);
         // The default is a setting of whichever board leads, so it never lowers a number. Nor does it
         // overrule a `pin add` that an earlier release applied to the file.
         let factors = if users.is_explicit && (is_own || self.service.local.has_claims()) {

@@ -42,7 +42,7 @@ pub enum ReadExtent {
 }
 
 /// Visits the files and folders in DAGs, as far as their blocks are there, but not the chunks of files.
-struct EntryWalk<'b> {
+pub(super) struct EntryWalk<'b> {
     blocks: &'b dyn BlockGetter,
     /// Packed, because a [`Cid`] takes four times the space.
     waiting: Vec<Vec<u8>>,
@@ -50,11 +50,11 @@ struct EntryWalk<'b> {
 }
 
 impl<'b> EntryWalk<'b> {
-    fn new(blocks: &'b dyn BlockGetter) -> Self {
+    pub(super) fn new(blocks: &'b dyn BlockGetter) -> Self {
         EntryWalk { blocks, waiting: Vec::new(), seen: FingerprintSet::default() }
     }
 
-    async fn descend(&mut self, cids: Vec<Cid>) -> Result<()> {
+    pub(super) async fn descend(&mut self, cids: Vec<Cid>) -> Result<()> {
         for cid in cids.into_iter().filter(may_link) {
             if self.seen.insert(cid).await? {
                 self.waiting.push(cid.to_bytes());
@@ -69,7 +69,7 @@ impl<'b> EntryWalk<'b> {
     }
 
     /// The entries in the next block.
-    async fn next(&mut self) -> Result<Option<Vec<Cid>>> {
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Cid>>> {
         while let Some(packed) = self.waiting.pop() {
             let cid = Cid::try_from(packed).map_err(|error| Error::internal(error.to_string()))?;
             let block = match self.blocks.get(&cid).await {

@@ -9,6 +9,7 @@
 //! | `pin_view` | the pin list, filtered by the caller's permissions |
 //! | `reading` | the same for blocks |
 //! | `linking`, `block_guard` | blocks that link to private content |
+//! | `left_out` | private files that a restore has stored inside a folder, but not brought back |
 //! | `garbage_cleanup` | when deleted private content need no longer be hidden |
 //! | `read_grant` | whether a running download may go on |
 //! | `quota` | what counts towards a quota |
@@ -19,6 +20,7 @@ pub(super) mod access;
 mod actions;
 pub(crate) mod block_guard;
 pub(super) mod garbage_cleanup;
+mod left_out;
 pub(crate) mod linking;
 pub(super) mod moving;
 pub(super) mod pin_view;

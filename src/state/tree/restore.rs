@@ -111,6 +111,11 @@ pub fn content_fingerprint(cid: &Cid) -> u64 {
     cid.hash().digest().first_chunk().map_or(0, |start| u64::from_be_bytes(*start))
 }
 
+/// What a restore hides, beside its content, to say that a pin is a folder with private files in it.
+pub fn folder_fingerprint(pin: &Cid) -> u64 {
+    !content_fingerprint(pin)
+}
+
 fn bucket_of(fingerprint: u64) -> u16 {
     (fingerprint >> (u64::BITS - BUCKETS.ilog2())) as u16
 }
@@ -121,6 +126,10 @@ fn hidden_key(bucket: u16) -> Vec<u8> {
 
 fn hidden_in(state: &(impl Lookup + ?Sized), bucket: u16) -> Result<Vec<u64>> {
     state.row(&hidden_key(bucket))?.as_deref().map_or(Ok(Vec::new()), decode)
+}
+
+fn is_hidden(state: &(impl Lookup + ?Sized), fingerprint: u64) -> Result<bool> {
+    Ok(hidden_in(state, bucket_of(fingerprint))?.binary_search(&fingerprint).is_ok())
 }
 
 fn restore_key(id: RestoreId) -> Vec<u8> {
@@ -175,8 +184,12 @@ pub trait RestoreLookup: Lookup {
 
     /// See [`RestoreStep::Hide`].
     fn is_hidden_by_restore(&self, cid: &Cid) -> Result<bool> {
-        let fingerprint = content_fingerprint(cid);
-        Ok(hidden_in(self, bucket_of(fingerprint))?.binary_search(&fingerprint).is_ok())
+        is_hidden(self, content_fingerprint(cid))
+    }
+
+    /// See [`folder_fingerprint`]. Commands before 0.41.1 do not say.
+    fn has_restored_private_files(&self, pin: &Cid) -> Result<bool> {
+        is_hidden(self, folder_fingerprint(pin))
     }
 
     /// A [`RestoreStep::NoteShared`] for each id, if the cluster version has it.

@@ -1,7 +1,8 @@
 //! What was deleted for good from a private folder stays private for as long as a board has its blocks.
 
 use super::linking::hide_file;
-use crate::support::cluster::{Cluster, Peer};
+use crate::public::restoring::restore_up_to;
+use crate::support::cluster::{ok, Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 use serde_json::json;
@@ -169,4 +170,32 @@ fn what_a_restore_refuses_opens_nothing_until_a_collection() {
     assert_eq!([&diary, &will].map(|cid| admin.status(peer.rest(), &format!("GET /ipfs/{cid}"))), [403; 2]);
     peer.runs(&format!("quota own 1MB; restore {backup}"));
     assert_eq!(peer.does(&["cat", "own/papers/sub/will"]), files[1].1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn what_a_restore_leaves_inside_an_added_folder_opens_nothing() {
+    let source = opened();
+    let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+    hide_file(peer);
+    let files = [("letter", "hi"), ("sub/will", "all that I have goes to my cat")];
+    peer.does(&["add", "--into", "own", &source.local("papers", &files)]);
+    let will = peer.does(&["ls", "--cid", "own/papers/sub/will"]);
+    peer.does(&["backup", "--content", &backup]);
+    let stream = peer.ctl(&["backup", "--content", "-"]).stdout;
+    for last_back in [Some("own"), Some("own/papers/letter"), None] {
+        let mut cluster = opened();
+        cluster.peers[0].split_batches();
+        let peer = &cluster.peers[0];
+        let admin = peer.add_user("boss", &[]);
+        if let Some(path) = last_back {
+            restore_up_to(peer, &backup, path);
+            peer.runs("restore --discard");
+        } else {
+            ok(peer.fed(&["restore", "--only", "own/papers/letter", "-"], &stream));
+        }
+        assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{will}")), 403, "{last_back:?}");
+        peer.runs(&format!("restore --no-accounts {backup}"));
+        assert_eq!(peer.read("own/papers/sub/will"), files[1].1, "{last_back:?}");
+    }
 }

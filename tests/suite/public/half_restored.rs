@@ -290,3 +290,21 @@ fn in_removed_it_keeps_only_the_files_that_have_come_back() {
     board.runs("ipfs gc; removed --restore trip");
     assert_eq!(board.read("trip/a"), "one");
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_that_is_back_without_any_entry_keeps_nothing() {
+    let mut cluster = home(&json!({}));
+    cluster.peers[0].split_batches();
+    let board = &cluster.peers[0];
+    let (folder, backup) = (board.does(&["add", "-Qr", &cluster.local("trip", &FILES)]), back_up(&cluster));
+    let is_pinned = || board.request("GET", &format!("/allocations/{folder}")).expect("an answer").0 == 200;
+    board.runs("rm trip; removed --empty");
+    becomes(false, is_pinned);
+    restore_up_to(board, &backup, "trip");
+    assert!(board.names("trip").is_empty() && is_pinned());
+    board.runs("restore --discard");
+    becomes(false, is_pinned);
+    board.runs(&format!("ipfs gc; restore {backup}"));
+    assert_eq!(board.read("trip/in/z"), "four");
+}

@@ -19,7 +19,7 @@ pub(super) fn status(board: &Peer, cid: &str) -> u16 {
 }
 
 /// Stops a restore once it has brought back `path`.
-pub(super) fn restore_up_to(board: &Peer, backup: &str, path: &str) {
+pub(crate) fn restore_up_to(board: &Peer, backup: &str, path: &str) {
     for commits in (1..).take_while(|_| !board.ctl(&["ls", path]).status.success()) {
         board.stopping_after(commits, || board.refuses(&["restore", backup], "PINFOLD_TEST_COMMITS"));
     }

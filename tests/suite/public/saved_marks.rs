@@ -348,6 +348,8 @@ fn neither_a_mark_nor_an_offer_comes_back_for_what_was_restricted_since() {
         ["safe/moved", "restricted", "common", "ann/renamed"].map(is_marked),
         [false, false, true, true]
     );
+    board.runs(&format!("mv safe/moved /; restore --accounts {backup}"));
+    assert!(!is_marked("moved"));
 }
 
 #[test]
