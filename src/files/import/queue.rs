@@ -43,7 +43,7 @@ pub(super) struct CommitQueue {
     /// The pins of the entries that have not come back.
     pub(super) failed_pins: HashSet<Cid>,
     is_dry_run: bool,
-    /// An import brings no blocks, and its next run would be refused what this one has hidden.
+    /// An import hides that content only when it is discarded, or its next run would be refused.
     hides_left_out: bool,
     has_committed: bool,
     report: TreeReport,

@@ -268,7 +268,8 @@ impl Files {
             self.mark_restored(marked).await?;
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 let is_needed = self.tree.needs(&cid)?;
-                if claim.bytes > 0 && (is_partial || !is_needed) {
+                // An import that ends by itself has stored nothing, and given up nothing.
+                if (claim.bytes > 0 || !is_complete) && (is_partial || !is_needed) {
                     self.hide_left_out_files(cid, &mut batch).await?;
                 }
                 if !is_needed {
@@ -320,6 +321,11 @@ impl Files {
 
     /// Lets the leader prune these pins.
     async fn give_up(&self, pins: Vec<Cid>) -> Result<()> {
+        let mut hiding = OpBatch::default();
+        for pin in &pins {
+            self.hide_left_out_files(*pin, &mut hiding).await?;
+        }
+        self.commit(hiding.take()).await?;
         for some in pins.chunks(Command::MAX_BATCH - 1) {
             let missing = some.iter().map(|pin| Op::MissingFiles(StoredCid(*pin)));
             self.commit(missing.chain([Op::Review]).collect()).await?;

@@ -40,7 +40,8 @@ pub fn awaits_entries(state: &impl Lookup, pin: &Cid) -> Result<bool> {
         || unfinished_folders::any_in(state, pin)? && !is_noted_as_missing(state, pin)?)
 }
 
-fn is_noted_as_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
+/// Whether a restore has given up files of the pin, so that the leader may prune it at any time.
+pub(super) fn is_noted_as_missing(state: &impl Lookup, pin: &Cid) -> Result<bool> {
     Ok(state.row(&key(pin))?.is_some_and(|row| row == MISSING))
 }
 

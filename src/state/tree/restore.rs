@@ -93,7 +93,11 @@ impl PlannedClaim {
             (None, None) => true,
             // The end of a restore gives marks only to the pins that have a claim.
             (None, Some(pin)) if self.marks_existing && wanted.was_public && pin.mark().is_none() => true,
-            (None, Some(pin)) => pin.mode != PinMode::Recursive || !tree.needs(&pin.cid)?,
+            (None, Some(pin)) => {
+                pin.mode != PinMode::Recursive
+                    || !tree.needs(&pin.cid)?
+                    || super::deleted_files::is_noted_as_missing(tree, &pin.cid)?
+            }
         })
     }
 }

@@ -199,3 +199,36 @@ fn what_a_restore_leaves_inside_an_added_folder_opens_nothing() {
         assert_eq!(peer.read("own/papers/sub/will"), files[1].1, "{last_back:?}");
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn what_a_discarded_import_has_refused_opens_nothing() {
+    let (source, target) = (opened(), opened());
+    let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+    hide_file(peer);
+    let papers = source.local("papers", &[("letter", "hi"), ("sub/will", "all that I have goes to my cat")]);
+    peer.runs(&format!("add --into own {papers}; rm own/diary; removed --empty; backup {backup}"));
+    let (will, peer) = (peer.does(&["ls", "--cid", "own/papers/sub/will"]), &target.peers[0]);
+    hide_file(peer);
+    let admin = peer.add_user("boss", &[]);
+    peer.runs(&format!("rm own/diary; removed --empty; quota own 5B; add --no-pin {papers}"));
+    peer.refuses(&["pin", "import", &format!("{backup}/pinset-000001.ndjson")], "own/papers/sub/will");
+    peer.runs("restore --discard");
+    assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{will}")), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_hides_no_file_of_an_added_folder_that_is_common_by_now() {
+    let cluster = opened();
+    let (peer, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    hide_file(peer);
+    let admin = peer.add_user("boss", &[]);
+    let files = [("gone", "one"), ("letter", "two"), ("sub/will", "three")];
+    let folder = peer.does(&["add", "-Q", "--into", "own", &cluster.local("papers", &files)]);
+    let cids = ["letter", "sub"].map(|name| peer.does(&["ls", "--cid", &format!("own/papers/{name}")]));
+    peer.runs(&format!("backup --content {backup}; mv own/papers /; rm papers/gone; removed --empty"));
+    becomes(false, || peer.pinned_cids().contains(&folder));
+    peer.does(&["restore", &backup]);
+    assert_eq!(admin.ask(peer, "POST /backup/blocks", &json!(cids).to_string()).0, 200);
+}

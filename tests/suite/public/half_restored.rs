@@ -1,5 +1,6 @@
 //! A folder that a restore has left with its CID, but without all of its files.
 
+use super::direct_folders::end_request;
 use super::ended_marks::mark;
 use super::gateway::home;
 use super::restoring::{back_up, catch_up, restore_up_to, status};
@@ -307,4 +308,23 @@ fn a_folder_that_is_back_without_any_entry_keeps_nothing() {
     becomes(false, is_pinned);
     board.runs(&format!("ipfs gc; restore {backup}"));
     assert_eq!(board.read("trip/in/z"), "four");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_stopped_import_keeps_what_a_discarded_restore_has_given_up() {
+    // The plain pin delays the pruning.
+    let cluster = half_restored_between("", "pin add CID");
+    let (board, list) = (&cluster.peers[0], format!("{}/pinset-000001.ndjson", cluster.local("backup", &[])));
+    let folder = board.does(&["add", "-Qr", "--no-pin", &cluster.local("trip", &[])]);
+    board.runs("restore --discard");
+    let before = board.names("trip/in");
+    for commits in (1..).take_while(|_| board.names("trip/in") == before) {
+        board.stopping_after(commits, || board.refuses(&["pin", "import", &list], "PINFOLD_TEST_COMMITS"));
+    }
+    assert!(!board.ctl(&["ls", "trip/in/z"]).status.success());
+    end_request(board, &folder);
+    board.wait_rounds("tree-update", 3);
+    board.runs(&format!("ipfs gc; pin import {list}"));
+    assert_eq!(board.does(&["cat", "trip/in/z"]), "four");
 }
