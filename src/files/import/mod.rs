@@ -221,7 +221,7 @@ impl Files {
             sharing: sharing::LaterSharing::find(&files, rules.shared.as_deref())?,
             has_shared_origin: false,
             namesakes: files.namesakes(&rules)?,
-            queue: CommitQueue::new(files.clone(), &rules, reader.is_some()),
+            queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
             reader,
             files,
             rules,

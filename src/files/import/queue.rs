@@ -1,7 +1,7 @@
 //! Collects the operations of many entries into batches, and reports each entry's outcome.
 
 use super::half_restored::dropping_cid;
-use super::{ChangeKind, Destination, MergeChange, TreeReport, TreeRules};
+use super::{ChangeKind, Destination, MergeChange, TreeReport};
 use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -43,8 +43,6 @@ pub(super) struct CommitQueue {
     /// The pins of the entries that have not come back.
     pub(super) failed_pins: HashSet<Cid>,
     is_dry_run: bool,
-    /// An import hides that content only when it is discarded, or its next run would be refused.
-    hides_left_out: bool,
     has_committed: bool,
     report: TreeReport,
     max_listed: usize,
@@ -53,7 +51,7 @@ pub(super) struct CommitQueue {
 }
 
 impl CommitQueue {
-    pub(super) fn new(files: Files, rules: &TreeRules, is_brief: bool) -> CommitQueue {
+    pub(super) fn new(files: Files, is_dry_run: bool, is_brief: bool) -> CommitQueue {
         let (batch, items, names, placed, failed_pins, report) = Default::default();
         let max_listed = if is_brief { MAX_LISTED_BRIEFLY } else { MAX_LISTED };
         CommitQueue {
@@ -63,8 +61,7 @@ impl CommitQueue {
             names,
             placed,
             failed_pins,
-            is_dry_run: rules.dry_run,
-            hides_left_out: rules.is_restore(),
+            is_dry_run,
             has_committed: false,
             report,
             max_listed,
@@ -95,10 +92,7 @@ impl CommitQueue {
     /// Records the failed pins, and returns the operation that keeps private content hidden.
     fn leaving_out(&mut self, content: EntryContent) -> Result<Option<Op>> {
         self.failed_pins.extend(content.pins);
-        content
-            .inner
-            .filter(|_| self.hides_left_out)
-            .map_or(Ok(None), |cid| hidden_garbage::hiding_left_out(&self.files.tree, cid))
+        content.inner.map_or(Ok(None), |cid| hidden_garbage::hiding_left_out(&self.files.tree, cid))
     }
 
     pub(super) fn is_reserved(&self, folder: EntryId, name: &Name) -> bool {

@@ -268,7 +268,7 @@ impl Files {
             self.mark_restored(marked).await?;
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 let is_needed = self.tree.needs(&cid)?;
-                // An import that ends by itself has stored nothing, and given up nothing.
+                // A run without content that ends by itself has hidden what it refused, and has stored nothing else.
                 if (claim.bytes > 0 || !is_complete) && (is_partial || !is_needed) {
                     self.hide_left_out_files(cid, &mut batch).await?;
                 }
@@ -321,11 +321,6 @@ impl Files {
 
     /// Lets the leader prune these pins.
     async fn give_up(&self, pins: Vec<Cid>) -> Result<()> {
-        let mut hiding = OpBatch::default();
-        for pin in &pins {
-            self.hide_left_out_files(*pin, &mut hiding).await?;
-        }
-        self.commit(hiding.take()).await?;
         for some in pins.chunks(Command::MAX_BATCH - 1) {
             let missing = some.iter().map(|pin| Op::MissingFiles(StoredCid(*pin)));
             self.commit(missing.chain([Op::Review]).collect()).await?;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 type KeptEntries = BTreeMap<u64, bool>;
 
 impl Files {
-    /// Call this before a restore releases a pin or gives it up, unless an entry has all of it. A folder that cannot be
+    /// Call this before a restore releases a pin, unless an entry has all of it. A folder that cannot be
     /// read is only logged, or its restore could never be discarded.
     #[boxed]
     pub(crate) async fn hide_left_out_files(&self, pin: Cid, batch: &mut OpBatch) -> Result<()> {

@@ -202,19 +202,32 @@ fn what_a_restore_leaves_inside_an_added_folder_opens_nothing() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn what_a_discarded_import_has_refused_opens_nothing() {
-    let (source, target) = (opened(), opened());
+fn what_an_import_leaves_inside_an_added_folder_opens_nothing() {
+    let source = opened();
     let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
     hide_file(peer);
     let papers = source.local("papers", &[("letter", "hi"), ("sub/will", "all that I have goes to my cat")]);
     peer.runs(&format!("add --into own {papers}; rm own/diary; removed --empty; backup {backup}"));
-    let (will, peer) = (peer.does(&["ls", "--cid", "own/papers/sub/will"]), &target.peers[0]);
-    hide_file(peer);
-    let admin = peer.add_user("boss", &[]);
-    peer.runs(&format!("rm own/diary; removed --empty; quota own 5B; add --no-pin {papers}"));
-    peer.refuses(&["pin", "import", &format!("{backup}/pinset-000001.ndjson")], "own/papers/sub/will");
-    peer.runs("restore --discard");
-    assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{will}")), 403);
+    let will = peer.does(&["ls", "--cid", "own/papers/sub/will"]);
+    let import = ["pin", "import", &format!("{backup}/pinset-000001.ndjson")];
+    for is_stopped in [false, true] {
+        let mut target = opened();
+        target.peers[0].split_batches();
+        let peer = &target.peers[0];
+        hide_file(peer);
+        let admin = peer.add_user("boss", &[]);
+        peer.runs(&format!("rm own/diary; removed --empty; add --no-pin {papers}"));
+        if is_stopped {
+            for commits in (1..).take_while(|_| peer.names("own").is_empty()) {
+                peer.stopping_after(commits, || peer.refuses(&import, "PINFOLD_TEST_COMMITS"));
+            }
+        } else {
+            peer.runs("quota own 5B");
+            peer.refuses(&import, "own/papers/sub/will");
+        }
+        peer.runs("restore --discard");
+        assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{will}")), 403, "{is_stopped}");
+    }
 }
 
 #[test]

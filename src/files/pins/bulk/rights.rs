@@ -8,6 +8,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::types::PinMode;
 use pinfold_base::{Error, Result};
 use pinfold_state::tree::transfer::was_replaced;
+use pinfold_state::tree::RestoreLookup as _;
 use pinfold_state::Pin;
 
 impl Importer {
@@ -59,6 +60,11 @@ impl Importer {
         );
         let claimant = self.files.for_import_claims();
         for (line, root, is_claimed) in roots {
+            // An earlier run of this import has passed the check, and has since hidden the private files that it refused.
+            if is_claimed && self.files.tree.restore_claim(&root)?.map(|known| known.restore) == self.restore
+            {
+                continue;
+            }
             let author = if is_claimed { &claimant } else { &author };
             let Err(error) = author.check_linked(root, false).await else { continue };
             checked.summary.refuse(line, &error);
