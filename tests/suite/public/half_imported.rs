@@ -195,7 +195,8 @@ fn a_change_in_a_half_imported_folder_publishes_no_private_file() {
 #[ignore = "slow: CPU time"]
 fn a_complete_import_leaves_no_pin_of_a_folder_that_has_lost_a_file() {
     for (before, after, kept) in [
-        ("", "mv trip/in/z ann; rm trip; removed --empty", ["trip/in/b", "ann/z"]),
+        // The file becomes private last, or a review could give it a pin of its own before the folder is pruned.
+        ("", "mv trip/in/z /; rm trip; removed --empty; mv z ann", ["trip/in/b", "ann/z"]),
         ("", "mv trip/in/z ann; mv trip moved", ["moved/in/b", "ann/z"]),
         ("public trip", "mv trip ann; rm ann/trip/a; removed --empty", ["ann/trip/in/b", "ann/trip/in/z"]),
     ] {
@@ -210,6 +211,22 @@ fn a_complete_import_leaves_no_pin_of_a_folder_that_has_lost_a_file() {
         board.runs("ipfs gc");
         assert_eq!(kept.map(|path| board.read(path)), ["two", "four"], "{after}");
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_imported_folder_is_pruned_if_a_file_has_a_private_pin_of_its_own_by_now() {
+    let Listed { cluster, list, folder, last_file } = listed_between("", "mv trip/in/z ann");
+    let board = &cluster.peers[0];
+    board.runs("rm trip; removed --empty");
+    becomes(vec![last_file.clone()], || Vec::from_iter(board.pinned_cids()));
+    board.runs(&format!("public --all; pin import {list}"));
+    becomes(false, || {
+        assert_eq!(status(board, &last_file), 404);
+        is_pinned(board, &folder)
+    });
+    board.runs("ipfs gc");
+    assert_eq!(["trip/in/b", "ann/z"].map(|path| board.read(path)), ["two", "four"]);
 }
 
 #[test]
