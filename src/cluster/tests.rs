@@ -3,6 +3,7 @@
 
 mod discarding;
 mod fixture;
+mod left_out;
 
 use crate::Principal;
 use crate::{PinHealth, PinOptions};

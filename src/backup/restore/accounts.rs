@@ -108,9 +108,11 @@ impl AccountPolicy {
             (unmarked > 0).then(|| format!("the public marks of {}", counted(unmarked, "pin"))),
         );
         if self.is_own || self.is_granted {
-            report
-                .notes
-                .extend(withheld.pop().map(|marks| format!("{marks} have ended here since, and stay ended")));
+            report.notes.extend(withheld.pop().map(|marks| {
+                format!(
+                    "{marks} have ended here since, or were withheld by an earlier restore, and stay ended"
+                )
+            }));
         }
         let has_any = accounts.sharing != SavedSharing::default()
             || !accounts.secrets.vault.is_empty()

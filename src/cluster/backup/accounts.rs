@@ -120,7 +120,10 @@ impl BackupService {
             let what = format!("the public mark of {}", report.file(&entry.path));
             match self.restored_entry(entry)? {
                 Some(id) if publicity.entries.contains(&id) => {}
-                _ if is_own || self.local.tree().was_shared_again(entry.id)? => report.note_ended(&what),
+                _ if is_own => report.note_ended(&what),
+                _ if self.local.tree().was_shared_again(entry.id)? => report.notes.push(format!(
+                    "{what} has ended here since, or was withheld by an earlier restore, and stays ended"
+                )),
                 // In a preview, the entry is not back yet.
                 None if !report.lacks(&what) => {}
                 None => report

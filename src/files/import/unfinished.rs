@@ -85,6 +85,13 @@ fn claims_after(
     tree.restore_claims(after, Command::MAX_BATCH)?.into_iter().map(judged).collect()
 }
 
+fn cannot_end(failed_read: &Error) -> Error {
+    Error::unavailable(format!(
+        "the restore stays unfinished, because it cannot read a folder whose private files it has to hide ({failed_read}): \
+         run it again, or run `pinfold restore --discard` and then `pinfold ipfs gc`"
+    ))
+}
+
 impl Files {
     /// Keeps later restores from bringing back these links or public marks.
     pub async fn settle_sharing(&self, ids: impl IntoIterator<Item = u64>) -> Result<()> {
@@ -241,7 +248,8 @@ impl Files {
         self.release_claims(id, ending, awaited, &mut drop).await
     }
 
-    /// The restore goes on if it has a claim on one of the `spared` pins.
+    /// The restore goes on if it has a claim on one of the `spared` pins. Unless it is discarded, it also keeps the claim on a
+    /// folder that cannot be searched for private files, and fails after it has released the others.
     #[boxed]
     async fn release_claims(
         &self,
@@ -253,6 +261,7 @@ impl Files {
         self.principal.check_admin("end a restore")?;
         let is_complete = ending != Ending::Discarded;
         let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
+        let mut failed_read = None;
         loop {
             let tree = self.tree.clone();
             let mut page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
@@ -270,7 +279,15 @@ impl Files {
                 let is_needed = self.tree.needs(&cid)?;
                 // A run without content that ends by itself has hidden what it refused, and has stored nothing else.
                 if (claim.bytes > 0 || !is_complete) && (is_partial || !is_needed) {
-                    self.hide_left_out_files(cid, &mut batch).await?;
+                    match self.hide_left_out_files(cid, &mut batch).await? {
+                        Some(error) if is_complete => {
+                            failed_read.get_or_insert(error);
+                            continue;
+                        }
+                        Some(error) => log::warn!(target: "cluster",
+                            "cannot hide the private files that a restore has left in {cid}: {error}"),
+                        None => {}
+                    }
                 }
                 if !is_needed {
                     let pin = self.service.local.find(&cid)?;
@@ -296,6 +313,7 @@ impl Files {
         }
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
         self.commit(batch.take()).await?;
+        failed_read.map_or(Ok(()), |error| Err(cannot_end(&error)))?;
         // This run has ended. The other stays listed as unfinished, until a later run ends it or it expires.
         if let Err(error) = self.end_superseded().await {
             log::warn!(target: "cluster", "an earlier import stays listed as unfinished: {error}");

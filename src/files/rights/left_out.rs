@@ -16,17 +16,17 @@ use std::sync::Arc;
 type KeptEntries = BTreeMap<u64, bool>;
 
 impl Files {
-    /// Call this before a restore releases a pin, unless an entry has all of it. A folder that cannot be
-    /// read is only logged, or its restore could never be discarded.
+    /// Call this before a restore releases a pin, unless an entry has all of it. Returns the failed read that has
+    /// ended the search, if any.
     #[boxed]
-    pub(crate) async fn hide_left_out_files(&self, pin: Cid, batch: &mut OpBatch) -> Result<()> {
+    pub(crate) async fn hide_left_out_files(&self, pin: Cid, batch: &mut OpBatch) -> Result<Option<Error>> {
         if !self.tree.has_restored_private_files(&pin)? {
-            return Ok(());
+            return Ok(None);
         }
-        let log_failure = |error: Error| {
-            log::warn!(target: "cluster", "cannot hide the private files that a restore has left in {pin}: {error}");
+        let blocks = match self.blocks() {
+            Ok(blocks) => blocks,
+            Err(error) => return Ok(Some(error)),
         };
-        let Ok(blocks) = self.blocks().map_err(log_failure) else { return Ok(()) };
         let (blocks, files) = (self.service.placement.only_stored(blocks), self.clone());
         let kept = Arc::new(runtime::unblock(move || files.kept_entries(&pin)).await?);
         let (mut walk, mut unread) = (EntryWalk::new(&*blocks), vec![pin]);
@@ -35,7 +35,10 @@ impl Files {
                 walk.descend(unread).await?;
                 walk.next().await
             };
-            let Ok(Some(links)) = step.await.map_err(log_failure) else { return Ok(()) };
+            let links = match step.await {
+                Ok(Some(links)) => links,
+                ended => return Ok(ended.err()),
+            };
             let (files, kept) = (self.clone(), kept.clone());
             let (inner, ops) = runtime::unblock(move || files.sort_left_out(links, &kept)).await?;
             unread = inner;

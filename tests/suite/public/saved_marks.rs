@@ -214,6 +214,23 @@ fn a_file_that_was_restricted_during_one_restore_gets_no_mark_from_the_next() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn a_restore_says_that_it_has_withheld_the_mark_of_a_refused_file_with_a_removed_copy() {
+    let (source, _, contents) = saved(&["public-file"]);
+    let (board, backup) = (&source.peers[0], source.local("later", &[]));
+    board.put("copy", "public-file");
+    board.runs(&format!("rm copy; backup --content {backup}"));
+    let other = Cluster::of(1);
+    let board = &other.peers[0];
+    board.runs("mkdir files; quota files 5B");
+    board.refuses(&["restore", "--accounts", &backup], "files/public-file");
+    board.runs("quota files 1MB");
+    let (code, report) = board.report(&["restore", "--accounts", &backup]);
+    assert_eq!((code, mark(board, &contents[0].cid)), (0, json!(null)));
+    assert!(report["notes"].to_string().contains("withheld by an earlier restore"), "{report}");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn a_saved_mark_does_not_replace_a_private_one() {
     let (_source, backup, contents) = saved(&["pin,public-file", "private-pin,public-file"]);
     let Content { case, cid, .. } = &contents[0];
@@ -348,8 +365,10 @@ fn neither_a_mark_nor_an_offer_comes_back_for_what_was_restricted_since() {
         ["safe/moved", "restricted", "common", "ann/renamed"].map(is_marked),
         [false, false, true, true]
     );
-    board.runs(&format!("mv safe/moved /; restore --accounts {backup}"));
-    assert!(!is_marked("moved"));
+    board.runs("mv safe/moved /");
+    let (code, report) = board.report(&["restore", "--accounts", &backup]);
+    assert_eq!((code, is_marked("moved")), (0, false));
+    assert_eq!(report["notes"].to_string().matches("withheld by an earlier restore").count(), 2, "{report}");
 }
 
 #[test]

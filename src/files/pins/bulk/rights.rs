@@ -60,7 +60,7 @@ impl Importer {
         );
         let claimant = self.files.for_import_claims();
         for (line, root, is_claimed) in roots {
-            // An earlier run of this import has passed the check, and has since hidden the private files that it refused.
+            // Renewing a claim opens nothing, and the check would trip over the private files that an earlier run has refused.
             if is_claimed && self.files.tree.restore_claim(&root)?.map(|known| known.restore) == self.restore
             {
                 continue;
