@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `scope` | which pins and entries are wanted |
 //! | `start` | beginning, or continuing an earlier run |
-//! | `hidden` | the content that is hidden meanwhile |
+//! | `hidden` | the content that is hidden meanwhile, or left out |
 //! | `sending` | pins, with the intact blocks of their archives |
 //! | `stored` | putting those archives together from a folder's blocks |
 //! | `continuing` | the blocks that an earlier run has left |
@@ -58,7 +58,8 @@ use pinfold_client::output::{Encoding, Output};
 use pinfold_client::progress::{Progress, Unit};
 use pinfold_client::{job, older_boards, Client, MAX_ANSWER};
 use pinfold_cluster::RefusedLine;
-use pinfold_files::{TreeReport, TreeRules};
+use pinfold_files::{SavedContent, TreeReport, TreeRules};
+use pinfold_state::tree::Entry;
 use pinfold_state::PinMode;
 use scope::{Relevance, RestoreScope};
 use sending::{PinSender, RestoreRules, SentPins};
@@ -188,6 +189,11 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
             scope.pins(&saved.list).filter(|pin| pin.as_ref().map_or(true, |pin| findings.covers(pin)));
         let lines = whole.map(|pin| scope.line(&saved.list, &pin?.cid));
         compat::restore::convert_names(client, lines, &mut report.entries, &mut report.notes)?;
+    }
+    if let Some(id) = pin_rules.restore.filter(|_| !scope.is_everything()) {
+        let was_sent = |entry: &Entry| was_sent_unwanted(findings.content(entry), options);
+        let left_out = scope.unwanted_entries(&saved).filter(|entry| entry.as_ref().map_or(true, was_sent));
+        hidden::name_left_out(client, id, left_out)?;
     }
     permission.restore(client, &saved, sent.total.unmarked, &folders, &mut report)?;
     if !is_older_board && has_requests(&saved) || pin_rules.restore.is_some() {
@@ -421,6 +427,16 @@ impl RestoreReport {
 fn refusal(pin: &ListedContent, why: &str) -> String {
     let label = if job::reader().is_some() { "a pin".to_owned() } else { pin.label() };
     format!("{label}: {}", quotable(why))
+}
+
+/// Whether the cluster has got content of an entry that is not wanted, because it shares a pin with one that is.
+fn was_sent_unwanted(content: SavedContent, options: &RestoreOptions) -> bool {
+    match content {
+        SavedContent::Whole | SavedContent::Intact => true,
+        // From a folder, only the wanted files are read, so all others look damaged.
+        SavedContent::Damaged => options.from == STANDARD_STREAM,
+        SavedContent::Absent | SavedContent::Refused => false,
+    }
 }
 
 /// Sends the entries' pins again, and returns whether any had disappeared. No content is sent, since blocks

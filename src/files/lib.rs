@@ -54,6 +54,7 @@ pub(crate) use pins::pinning::unmarked;
 pub use place::{OnConflict, PlacedEntry, WriteTarget};
 pub use removed::items::RemovedItem;
 pub use rights::block_guard::BlockGuard;
+pub use rights::left_out::LeftOutFiles;
 pub use rights::linking::ReadExtent;
 pub use rights::pin_view::PinView;
 pub(crate) use rights::quota::QuotaBudget;

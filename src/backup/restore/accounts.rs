@@ -14,7 +14,8 @@ use pinfold_state::tree::EntryId;
 const ROUTE: &str = "/restore/accounts";
 const ON_A_BOARD: &str = "run `restore` on a board, as the owner of its folder or with sudo";
 const HAS_USERS: &str =
-    "the cluster has users, so add --accounts to restore them, or --no-accounts to do without";
+    "the cluster has users, so add --accounts to restore them, or --no-accounts to do without; \
+     links and marks that have ended or were withheld here do not come back";
 
 /// What a restore may do about accounts.
 #[derive(Clone, Copy)]

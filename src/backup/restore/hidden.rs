@@ -1,20 +1,23 @@
-//! Tells the cluster which content to hide until the entries that say who may read it are back.
+//! Tells the cluster which content to hide until the entries that say who may read it are back, and which stays without them.
 
 use super::post;
 use super::tree::line;
 use crate::records::LocatedRecord;
+use pinfold_base::Result;
 use pinfold_client::failure::Outcome;
-use pinfold_client::Client;
-use pinfold_files::SavedFingerprints;
+use pinfold_client::{older_boards, Client};
+use pinfold_files::{LeftOutFiles, SavedFingerprints};
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_state::tree::{
-    content_fingerprint, folder_fingerprint, EntryId, RestoreId, StoredCid, REMOVED, ROOT,
+    content_fingerprint, folder_fingerprint, Entry, EntryId, RestoreId, StoredCid, REMOVED, ROOT,
 };
 use serde::de::IgnoredAny;
 use std::collections::HashSet;
 
 /// Most fingerprints in one line of a request.
 const FINGERPRINTS_PER_LINE: usize = 2_000;
+/// The same for CIDs.
+const CIDS_PER_LINE: usize = 500;
 
 #[derive(Default)]
 pub struct SavedFiles {
@@ -62,18 +65,43 @@ impl SavedFiles {
             {
                 last.fingerprints.push(fingerprint)
             }
-            _ => self.lines.push(SavedFingerprints { open_folder, fingerprints: vec![fingerprint] }),
+            _ => self.lines.push(SavedFingerprints {
+                open_folder,
+                fingerprints: vec![fingerprint],
+                left_out: None,
+            }),
         }
     }
 
     pub fn hide(self, client: &Client, id: RestoreId) -> Outcome {
-        if !self.lines.is_empty() {
-            post::<IgnoredAny>(
-                client,
-                &format!("/restore/hidden?restore={id}"),
-                self.lines.iter().map(line),
-            )?;
-        }
-        Ok(())
+        send(client, id, self.lines.into_iter().map(Ok))
     }
+}
+
+/// Names the `entries` of added folders whose content the cluster has got, although they do not come back.
+pub fn name_left_out(
+    client: &Client,
+    id: RestoreId,
+    entries: impl Iterator<Item = Result<Entry>>,
+) -> Outcome {
+    let inner =
+        entries.map(|entry| entry.map(|entry| entry.keeper.zip(entry.inner_content().map(StoredCid))));
+    let mut inner = inner.filter_map(Result::transpose).peekable();
+    let lines = std::iter::from_fn(|| {
+        Some(inner.next()?.map(|(pin, first)| {
+            let is_beside = |next: &Result<_>| matches!(next, Ok((other, _)) if *other == pin);
+            let rest = std::iter::from_fn(|| inner.next_if(is_beside)).flatten().map(|(_, cid)| cid);
+            let cids = [first].into_iter().chain(rest).take(CIDS_PER_LINE).collect();
+            SavedFingerprints { left_out: Some(LeftOutFiles { pin, cids }), ..SavedFingerprints::default() }
+        }))
+    });
+    send(client, id, lines)
+}
+
+fn send(client: &Client, id: RestoreId, lines: impl Iterator<Item = Result<SavedFingerprints>>) -> Outcome {
+    let mut lines = lines.map(|saved| line(&saved?)).peekable();
+    if lines.peek().is_some() && older_boards::older(client, older_boards::HIDDEN_FILES).is_none() {
+        post::<IgnoredAny>(client, &format!("/restore/hidden?restore={id}"), lines)?;
+    }
+    Ok(())
 }

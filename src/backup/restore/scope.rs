@@ -11,7 +11,7 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::types::{FolderAccess, PUBLIC_KEY};
 use pinfold_cluster::backup::{ExtraLine, InterimPin, StoredPart};
 use pinfold_state::tree::transfer::interim_time;
-use pinfold_state::tree::{Claim, EntryId, StoredCid, DERIVED_IDS};
+use pinfold_state::tree::{Claim, Entry, EntryId, StoredCid, DERIVED_IDS};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -242,6 +242,20 @@ impl RestoreScope {
             Ok(path) if only.is_within(&path) => Relevance::Ancestor,
             _ => Relevance::Unwanted,
         }
+    }
+
+    /// The entries that do not come back as they were saved.
+    pub fn unwanted_entries<'a>(
+        &'a self,
+        saved: &'a SavedBackup,
+    ) -> impl Iterator<Item = Result<Entry>> + 'a {
+        let is_wanted = |located: &LocatedRecord| self.role(located) == Relevance::Wanted;
+        let unwanted = saved
+            .tree()
+            .into_iter()
+            .flat_map(records)
+            .filter(move |located| !located.as_ref().is_ok_and(is_wanted));
+        unwanted.map(|located| Ok(located?.record.entry))
     }
 
     pub fn is_for_files(&self, cid: &Cid) -> bool {

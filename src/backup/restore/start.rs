@@ -6,7 +6,7 @@ use crate::reading::SavedBackup;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::form::body_from;
 use pinfold_client::progress::Progress;
-use pinfold_client::{older_boards, Client};
+use pinfold_client::Client;
 use pinfold_cluster::backup::RestoreStart;
 use pinfold_files::{offer_id, TreeRules};
 use pinfold_state::tree::RestoreId;
@@ -95,8 +95,7 @@ impl Restorer<'_> {
             RestoreStart::Stored(cid) => self.findings.add_whole(&cid.0),
         })?;
         let files = std::mem::take(&mut self.scope.files);
-        let has_begun = self.rules.restore.is_some() && !self.options.dry_run;
-        if has_begun && older_boards::older(client, older_boards::HIDDEN_FILES).is_none() {
+        if self.rules.restore.is_some() && !self.options.dry_run {
             files.hide(client, id)?;
         }
         Ok(())

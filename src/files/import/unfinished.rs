@@ -1,6 +1,7 @@
 //! Takes and ends the [claims of restores](pinfold_state::tree::RestoreClaim).
 
 use crate::rights::access::derived_id;
+use crate::rights::left_out::{KeptByPin, LeftOutFiles};
 use crate::Files;
 use cid::Cid;
 use futures::stream::BoxStream;
@@ -26,11 +27,14 @@ pub const RESTORE_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
 const SORTED_RUN: usize = 1 << 19;
 
 /// The content of some of a backup's entries.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct SavedFingerprints {
     /// A folder that they were in, unless that was restricted.
     pub open_folder: Option<EntryId>,
     pub fingerprints: Vec<u64>,
+    /// Sent once the entries are back. Boards before 0.41.2 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_out: Option<LeftOutFiles>,
 }
 
 /// The result of [`Files::discard_restores`].
@@ -83,13 +87,6 @@ fn claims_after(
         Ok((cid, claim, can_note && tree.needs(&cid)? && !tree.any_user(&cid, is_whole)?))
     };
     tree.restore_claims(after, Command::MAX_BATCH)?.into_iter().map(judged).collect()
-}
-
-fn cannot_end(failed_read: &Error) -> Error {
-    Error::unavailable(format!(
-        "the restore stays unfinished, because it cannot read a folder whose private files it has to hide ({failed_read}): \
-         run it again, or run `pinfold restore --discard` and then `pinfold ipfs gc`"
-    ))
 }
 
 impl Files {
@@ -151,8 +148,11 @@ impl Files {
         mut lists: BoxStream<'static, Result<SavedFingerprints>>,
     ) -> Result<()> {
         self.principal.check_admin("restore")?;
-        let mut run = Vec::new();
-        while let Some(SavedFingerprints { open_folder, fingerprints }) = lists.try_next().await? {
+        let (mut run, mut kept) = (Vec::new(), KeptByPin::default());
+        while let Some(SavedFingerprints { open_folder, fingerprints, left_out }) = lists.try_next().await? {
+            if let Some(named) = left_out {
+                self.hide_named_files(named, &mut kept).await?;
+            }
             let is_private = match open_folder.map(|folder| self.tree.path_to(folder)).transpose()? {
                 Some(Some(folder)) => self.tree.access(&folder)?.is_some(),
                 Some(None) => false,
@@ -248,8 +248,7 @@ impl Files {
         self.release_claims(id, ending, awaited, &mut drop).await
     }
 
-    /// The restore goes on if it has a claim on one of the `spared` pins. Unless it is discarded, it also keeps the claim on a
-    /// folder that cannot be searched for private files, and fails after it has released the others.
+    /// The restore goes on if it has a claim on one of the `spared` pins.
     #[boxed]
     async fn release_claims(
         &self,
@@ -261,7 +260,6 @@ impl Files {
         self.principal.check_admin("end a restore")?;
         let is_complete = ending != Ending::Discarded;
         let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
-        let mut failed_read = None;
         loop {
             let tree = self.tree.clone();
             let mut page = runtime::unblock(move || claims_after(&tree, after.as_ref(), is_complete)).await?;
@@ -277,17 +275,9 @@ impl Files {
             self.mark_restored(marked).await?;
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 let is_needed = self.tree.needs(&cid)?;
-                // A run without content that ends by itself has hidden what it refused, and has stored nothing else.
+                // A run without content that ends by itself has hidden what it refused, and has stored nothing.
                 if (claim.bytes > 0 || !is_complete) && (is_partial || !is_needed) {
-                    match self.hide_left_out_files(cid, &mut batch).await? {
-                        Some(error) if is_complete => {
-                            failed_read.get_or_insert(error);
-                            continue;
-                        }
-                        Some(error) => log::warn!(target: "cluster",
-                            "cannot hide the private files that a restore has left in {cid}: {error}"),
-                        None => {}
-                    }
+                    self.hide_left_out_files(cid, &mut batch).await?;
                 }
                 if !is_needed {
                     let pin = self.service.local.find(&cid)?;
@@ -313,7 +303,6 @@ impl Files {
         }
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
         self.commit(batch.take()).await?;
-        failed_read.map_or(Ok(()), |error| Err(cannot_end(&error)))?;
         // This run has ended. The other stays listed as unfinished, until a later run ends it or it expires.
         if let Err(error) = self.end_superseded().await {
             log::warn!(target: "cluster", "an earlier import stays listed as unfinished: {error}");

@@ -7,26 +7,57 @@ use cid::Cid;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::{Error, Result};
 use pinfold_state::tree::{
-    content_fingerprint, hidden_garbage, Lookup as _, NodePath, Op, OpBatch, RestoreLookup as _,
+    content_fingerprint, hidden_garbage, Lookup as _, NodePath, Op, OpBatch, RestoreLookup as _, StoredCid,
 };
-use std::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The fingerprints of the entries that a pin keeps, each with whether it is a folder.
 type KeptEntries = BTreeMap<u64, bool>;
 
+/// Entries of an added folder that a restore has sent, but does not bring back.
+#[derive(Serialize, Deserialize)]
+pub struct LeftOutFiles {
+    pub pin: StoredCid,
+    pub cids: Vec<StoredCid>,
+}
+
+/// The entries of the pins that one request has named so far.
+#[derive(Default)]
+pub(crate) struct KeptByPin(HashMap<Cid, Arc<KeptEntries>>);
+
 impl Files {
-    /// Call this before a restore releases a pin, unless an entry has all of it. Returns the failed read that has
-    /// ended the search, if any.
+    /// Hides those of the named files that are private and have no entry. This reads no block, so a failing disk cannot open them.
     #[boxed]
-    pub(crate) async fn hide_left_out_files(&self, pin: Cid, batch: &mut OpBatch) -> Result<Option<Error>> {
-        if !self.tree.has_restored_private_files(&pin)? {
-            return Ok(None);
+    pub(crate) async fn hide_named_files(&self, named: LeftOutFiles, known: &mut KeptByPin) -> Result<()> {
+        let (files, pin) = (self.clone(), named.pin.0);
+        let kept = known.0.remove(&pin);
+        let (kept, ops) = runtime::unblock(move || {
+            let kept = kept.map_or_else(|| files.kept_entries(&pin).map(Arc::new), Ok)?;
+            let (_, ops) = files.sort_left_out(named.cids.into_iter().map(|cid| cid.0).collect(), &kept)?;
+            Ok::<_, Error>((kept, ops))
+        })
+        .await?;
+        known.0.insert(pin, kept);
+        let mut batch = OpBatch::default();
+        for op in ops {
+            self.push(&mut batch, vec![op]).await?;
         }
-        let blocks = match self.blocks() {
-            Ok(blocks) => blocks,
-            Err(error) => return Ok(Some(error)),
+        self.commit(batch.take()).await
+    }
+
+    /// Call this before a restore releases a pin, unless an entry has all of it. It finds the files that no
+    /// command has named, as after a stop. A folder that cannot be read is only logged, or its restore could never end.
+    #[boxed]
+    pub(crate) async fn hide_left_out_files(&self, pin: Cid, batch: &mut OpBatch) -> Result<()> {
+        if !self.tree.has_restored_private_files(&pin)? {
+            return Ok(());
+        }
+        let log_failure = |error: Error| {
+            log::warn!(target: "cluster", "cannot hide the private files that a restore has left in {pin}: {error}");
         };
+        let Ok(blocks) = self.blocks().map_err(log_failure) else { return Ok(()) };
         let (blocks, files) = (self.service.placement.only_stored(blocks), self.clone());
         let kept = Arc::new(runtime::unblock(move || files.kept_entries(&pin)).await?);
         let (mut walk, mut unread) = (EntryWalk::new(&*blocks), vec![pin]);
@@ -35,10 +66,7 @@ impl Files {
                 walk.descend(unread).await?;
                 walk.next().await
             };
-            let links = match step.await {
-                Ok(Some(links)) => links,
-                ended => return Ok(ended.err()),
-            };
+            let Ok(Some(links)) = step.await.map_err(log_failure) else { return Ok(()) };
             let (files, kept) = (self.clone(), kept.clone());
             let (inner, ops) = runtime::unblock(move || files.sort_left_out(links, &kept)).await?;
             unread = inner;

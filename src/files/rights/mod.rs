@@ -20,7 +20,7 @@ pub(super) mod access;
 mod actions;
 pub(crate) mod block_guard;
 pub(super) mod garbage_cleanup;
-mod left_out;
+pub(crate) mod left_out;
 pub(crate) mod linking;
 pub(super) mod moving;
 pub(super) mod pin_view;

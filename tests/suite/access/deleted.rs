@@ -202,6 +202,36 @@ fn what_a_restore_leaves_inside_an_added_folder_opens_nothing() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn what_a_restore_sends_under_the_claim_of_another_opens_nothing() {
+    let source = opened();
+    let (peer, daily) = (&source.peers[0], source.local("daily", &[]));
+    hide_file(peer);
+    // More files than one line names.
+    let texts = Vec::from_iter((0..510).map(|n| (format!("sub/{n:03}"), format!("private text {n}"))));
+    let mut files = Vec::from_iter(texts.iter().map(|(path, text)| (path.as_str(), text.as_str())));
+    files.push(("letter", "hi"));
+    peer.does(&["add", "--into", "own", &source.local("papers", &files)]);
+    let cids =
+        [0, 498, 499, 500, 509].map(|n| peer.does(&["ls", "--cid", &format!("own/papers/sub/{n:03}")]));
+    let stream = peer.ctl(&["backup", "--content", "-"]).stdout;
+    peer.runs(&format!("mkdir later; backup {daily}"));
+
+    let mut target = opened();
+    target.peers[0].split_batches();
+    let peer = &target.peers[0];
+    let admin = peer.add_user("boss", &[]);
+    let only = |from| ["restore", "--only", "own/papers/letter", from];
+    for commits in (1..).take_while(|_| peer.names("").iter().all(|name| name != "own")) {
+        peer.stopping_after(commits, || peer.refuses(&only(&daily), "PINFOLD_TEST_COMMITS"));
+    }
+    ok(peer.fed(&only("-"), &stream));
+    peer.does(&only(&daily));
+    assert_eq!(cids.map(|cid| admin.status(peer.rest(), &format!("GET /ipfs/{cid}"))), [403; 5]);
+    assert_eq!(peer.read("own/papers/letter"), "hi");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn what_an_import_leaves_inside_an_added_folder_opens_nothing() {
     let source = opened();
     let (peer, backup) = (&source.peers[0], source.local("backup", &[]));

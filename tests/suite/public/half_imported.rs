@@ -409,23 +409,30 @@ fn a_list_from_standard_input_outlasts_a_stopped_import() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn an_admin_on_the_network_repeats_an_import_that_has_refused_private_files() {
-    let (source, target) = (home(&json!({})), home(&json!({})));
-    let (board, other, backup) = (&source.peers[0], &target.peers[0], source.local("backup", &[]));
+    let source = home(&json!({}));
+    let (board, backup) = (&source.peers[0], source.local("backup", &[]));
     board.add_user("ann", &[]);
-    other.add_user("ann", &[]);
     let trip = source.local("trip", &FILES);
     board.runs(&format!("mkdir own; access own --owner ann; add -r --into own {trip}; backup {backup}"));
-    other.runs(&format!("mkdir own; access own --owner ann; quota own 1B; add -r --no-pin {trip}"));
-    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
-    let list = format!("{backup}/pinset-000001.ndjson");
-    let import = || other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
-    let refused = import();
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("not restored: own/trip"), "{refused:?}");
-    other.runs("quota own 1MB");
-    let imported = import();
-    assert!(imported.status.success(), "{imported:?}");
-    assert_eq!(other.read("own/trip/in/z"), "four");
-    assert_is_finished(other);
+    board.runs(&format!("mkdir later; backup {backup}"));
+    for second_list in [1, 2] {
+        let target = home(&json!({}));
+        let other = &target.peers[0];
+        other.add_user("ann", &[]);
+        other.runs(&format!("mkdir own; access own --owner ann; quota own 1B; add -r --no-pin {trip}"));
+        let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
+        let import = |number: u8| {
+            let list = format!("{backup}/pinset-00000{number}.ndjson");
+            other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list])
+        };
+        let refused = import(1);
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("not restored: own/trip"), "{refused:?}");
+        other.runs("quota own 1MB");
+        let imported = import(second_list);
+        assert!(imported.status.success(), "{imported:?}");
+        assert_eq!(other.read("own/trip/in/z"), "four");
+        assert_is_finished(other);
+    }
 }
 
 #[test]

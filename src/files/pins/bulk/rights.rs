@@ -60,9 +60,8 @@ impl Importer {
         );
         let claimant = self.files.for_import_claims();
         for (line, root, is_claimed) in roots {
-            // Renewing a claim opens nothing, and the check would trip over the private files that an earlier run has refused.
-            if is_claimed && self.files.tree.restore_claim(&root)?.map(|known| known.restore) == self.restore
-            {
+            // Taking over a claim opens nothing, and the check would reject the private files that an earlier run has refused.
+            if is_claimed && self.files.tree.restore_claim(&root)?.is_some() {
                 continue;
             }
             let author = if is_claimed { &claimant } else { &author };
