@@ -15,7 +15,7 @@ const ROUTE: &str = "/restore/accounts";
 const ON_A_BOARD: &str = "run `restore` on a board, as the owner of its folder or with sudo";
 const HAS_USERS: &str =
     "the cluster has users, so add --accounts to restore them, or --no-accounts to do without; \
-     links and marks that have ended or were withheld here do not come back";
+     --accounts leaves off the marks that have ended here, and some that an earlier run has withheld";
 
 /// What a restore may do about accounts.
 #[derive(Clone, Copy)]

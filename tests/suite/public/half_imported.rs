@@ -437,6 +437,27 @@ fn an_admin_on_the_network_repeats_an_import_that_has_refused_private_files() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn the_claim_on_a_common_folder_lets_no_import_over_the_network_open_a_deleted_private_file() {
+    let mut cluster = home(&json!({}));
+    cluster.peers[0].split_batches();
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    let ann = board.add_user("ann", &[]);
+    let folder = board.does(&["add", "-Q", "-r", &cluster.local("trip", &FILES)]);
+    let file = board.does(&["ls", "--cid", "trip/in/z"]);
+    board.runs(&format!("backup {backup}; mv trip/in/z ann/z; rm ann/z trip; removed --empty"));
+    becomes(false, || board.pinned_cids().contains(&folder));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    for commits in (1..).take_while(|_| !overview(board).contains("keeps 1 pin")) {
+        board.stopping_after(commits, || board.refuses(&["pin", "import", &list], "PINFOLD_TEST_COMMITS"));
+    }
+    let (host, login) = (board.rest().to_string(), format!("ann:{PASSWORD}"));
+    let refused = board.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("belongs to a private folder"), "{refused:?}");
+    assert_eq!(ann.status(board.rest(), &format!("GET /ipfs/{file}")), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn an_admin_on_the_network_imports_private_files_beside_another_restore() {
     let cluster = home(&json!({}));
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));

@@ -58,10 +58,10 @@ impl Importer {
             })
             .map(|ready| (ready.line, ready.pin.cid, ready.claim.is_some())),
         );
-        let claimant = self.files.for_import_claims();
+        let (claimant, tree) = (self.files.for_import_claims(), &self.files.tree);
         for (line, root, is_claimed) in roots {
-            // Taking over a claim opens nothing, and the check would reject the private files that an earlier run has refused.
-            if is_claimed && self.files.tree.restore_claim(&root)?.is_some() {
+            // The check would reject the private files that the run with this claim has refused.
+            if is_claimed && tree.restore_claim(&root)?.is_some() && tree.is_hidden_by_restore(&root)? {
                 continue;
             }
             let author = if is_claimed { &claimant } else { &author };
