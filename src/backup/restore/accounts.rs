@@ -15,7 +15,7 @@ const ROUTE: &str = "/restore/accounts";
 const ON_A_BOARD: &str = "run `restore` on a board, as the owner of its folder or with sudo";
 const HAS_USERS: &str =
     "the cluster has users, so add --accounts to restore them, or --no-accounts to do without; \
-     --accounts leaves off the marks that have ended here, and some that an earlier run has withheld";
+     some public marks may stay off even with --accounts";
 
 /// What a restore may do about accounts.
 #[derive(Clone, Copy)]

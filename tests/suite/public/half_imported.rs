@@ -437,21 +437,43 @@ fn an_admin_on_the_network_repeats_an_import_that_has_refused_private_files() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn the_claim_on_a_common_folder_lets_no_import_over_the_network_open_a_deleted_private_file() {
+fn an_admin_on_the_network_repeats_an_import_of_a_common_folder_with_a_refused_private_copy() {
+    let (source, target) = (home(&json!({})), home(&json!({})));
+    let (board, other, backup) = (&source.peers[0], &target.peers[0], source.local("backup", &[]));
+    board.add_user("ann", &[]);
+    other.add_user("ann", &[]);
+    let (trip, copies) = (source.local("trip", &FILES), source.local("copies", &[("z", "four")]));
+    board.runs(&format!("add -r --into common {trip}; add -r --into ann {copies}; backup {backup}"));
+    other.runs(&format!("mkdir common; quota common 1B; quota ann 1B; add -r --no-pin {trip}"));
+    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    let import = || other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+    assert!(!import().status.success());
+    other.runs("quota common 1MB; quota ann 1MB");
+    let imported = import();
+    assert!(imported.status.success(), "{imported:?}");
+    assert_is_finished(other);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_claim_of_another_list_on_a_common_folder_opens_no_deleted_private_file() {
     let mut cluster = home(&json!({}));
     cluster.peers[0].split_batches();
     let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
     let ann = board.add_user("ann", &[]);
     let folder = board.does(&["add", "-Q", "-r", &cluster.local("trip", &FILES)]);
     let file = board.does(&["ls", "--cid", "trip/in/z"]);
-    board.runs(&format!("backup {backup}; mv trip/in/z ann/z; rm ann/z trip; removed --empty"));
+    board.runs(&format!("backup {backup}; mkdir later; backup {backup}"));
+    board.runs("mv trip/in/z ann/z; rm ann/z trip; removed --empty");
     becomes(false, || board.pinned_cids().contains(&folder));
     let list = format!("{backup}/pinset-000001.ndjson");
     for commits in (1..).take_while(|_| !overview(board).contains("keeps 1 pin")) {
         board.stopping_after(commits, || board.refuses(&["pin", "import", &list], "PINFOLD_TEST_COMMITS"));
     }
     let (host, login) = (board.rest().to_string(), format!("ann:{PASSWORD}"));
-    let refused = board.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+    let newer = format!("{backup}/pinset-000002.ndjson");
+    let refused = board.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &newer]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("belongs to a private folder"), "{refused:?}");
     assert_eq!(ann.status(board.rest(), &format!("GET /ipfs/{file}")), 403);
 }

@@ -3,6 +3,7 @@
 
 use super::{CheckedBatch, Importer};
 use crate::Files;
+use cid::Cid;
 use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::PinMode;
@@ -43,6 +44,13 @@ impl Importer {
         Ok(pin)
     }
 
+    /// Whether a pin has the claim of this import, or of another run that hides it. Its links are not checked then, because
+    /// they may lead to the private files that the claiming run has refused.
+    fn continues_claim(&self, pin: &Cid) -> Result<bool> {
+        let Some(claim) = self.files.tree.restore_claim(pin)? else { return Ok(false) };
+        Ok(Some(claim.restore) == self.restore || self.files.tree.is_hidden_by_restore(pin)?)
+    }
+
     /// Takes the pins that link to private content out of a batch.
     #[boxed]
     pub(super) async fn check_links(&self, checked: &mut CheckedBatch) -> Result<()> {
@@ -58,10 +66,9 @@ impl Importer {
             })
             .map(|ready| (ready.line, ready.pin.cid, ready.claim.is_some())),
         );
-        let (claimant, tree) = (self.files.for_import_claims(), &self.files.tree);
+        let claimant = self.files.for_import_claims();
         for (line, root, is_claimed) in roots {
-            // The check would reject the private files that the run with this claim has refused.
-            if is_claimed && tree.restore_claim(&root)?.is_some() && tree.is_hidden_by_restore(&root)? {
+            if is_claimed && self.continues_claim(&root)? {
                 continue;
             }
             let author = if is_claimed { &claimant } else { &author };
