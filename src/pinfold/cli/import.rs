@@ -96,7 +96,7 @@ fn send_file(
         return pinned;
     }
     if end.is_some() {
-        print_tree(&send_tree(ctl, &tree_query.on("/tree"), file, name)?)?;
+        print_tree(&send_tree(ctl, &tree_query.on("/tree"), file, name)?, pinned.is_err())?;
     } else if !has_options && has_versions(&mut file).map_err(failed)? {
         match send_tree(ctl, "/tree?convert=true&versions=true", file, name) {
             Ok(done) => writeln!(io::stderr(), "files and folders: {} made from versions", done["restored"])?,
@@ -112,7 +112,7 @@ fn send_file(
 
 /// # Errors
 /// [`Failure::Found`] if an entry has not come back.
-fn print_tree(done: &serde_json::Value) -> Outcome {
+fn print_tree(done: &serde_json::Value, has_rejected_lines: bool) -> Outcome {
     let (restored, skipped) = (&done["restored"], &done["skipped"]);
     writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} failed")?;
     if let Some(released) = done["released"].as_u64().filter(|released| *released > 0) {
@@ -129,6 +129,9 @@ fn print_tree(done: &serde_json::Value) -> Outcome {
     }
     if done["unfinished"] == true {
         writeln!(io::stderr(), "{}", here("their content is kept for a week: import the list again by then, or give it up with `pinfold restore --discard`"))?;
+        if has_rejected_lines {
+            writeln!(io::stderr(), "that does not hold for the rejected lines, whose content a garbage collection can delete: import them before that")?;
+        }
     }
     if *skipped == 0 {
         Ok(())

@@ -457,6 +457,27 @@ fn an_admin_on_the_network_repeats_an_import_of_a_common_folder_with_a_refused_p
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn an_unfinished_import_says_that_it_keeps_nothing_for_a_rejected_line() {
+    const WARNING: &str = "does not hold for the rejected lines";
+    let (source, target) = (home(&json!({})), home(&json!({})));
+    let (board, other, backup) = (&source.peers[0], &target.peers[0], source.local("backup", &[]));
+    board.add_user("ann", &[]);
+    other.add_user("ann", &[]);
+    let (trip, copies) = (source.local("trip", &FILES), source.local("copies", &[("z", "four")]));
+    board.runs(&format!("add -r --into ann {copies}; backup {backup}; add -r {trip}; backup {backup}"));
+    other.runs(&format!("quota ann 1B; add -r --no-pin {trip}"));
+    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
+    for (number, is_rejected) in [(1, false), (2, true)] {
+        let list = format!("{backup}/pinset-00000{number}.ndjson");
+        let output = other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.contains("kept for a week"), "{output:?}");
+        assert_eq!(said.contains(WARNING), is_rejected, "{output:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_claim_of_another_list_on_a_common_folder_opens_no_deleted_private_file() {
     let mut cluster = home(&json!({}));
     cluster.peers[0].split_batches();
