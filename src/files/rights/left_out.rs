@@ -25,7 +25,7 @@ pub struct LeftOutFiles {
 
 /// The entries of the pins that one request has named so far.
 #[derive(Default)]
-pub(crate) struct KeptByPin(HashMap<Cid, Arc<KeptEntries>>);
+pub(crate) struct KeptByPin(HashMap<Cid, KeptEntries>);
 
 impl Files {
     /// Hides those of the named files that are private and have no entry. This reads no block, so a failing disk cannot open them.
@@ -34,7 +34,7 @@ impl Files {
         let (files, pin) = (self.clone(), named.pin.0);
         let kept = known.0.remove(&pin);
         let (kept, ops) = runtime::unblock(move || {
-            let kept = kept.map_or_else(|| files.kept_entries(&pin).map(Arc::new), Ok)?;
+            let kept = kept.map_or_else(|| files.kept_entries(&pin), Ok)?;
             let (_, ops) = files.sort_left_out(named.cids.into_iter().map(|cid| cid.0).collect(), &kept)?;
             Ok::<_, Error>((kept, ops))
         })

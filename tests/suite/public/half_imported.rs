@@ -406,6 +406,12 @@ fn a_list_from_standard_input_outlasts_a_stopped_import() {
     assert!(board.pinned_cids().contains(&folder));
 }
 
+/// Imports a list over the network.
+fn import_as_ann(board: &Peer, list: &str) -> std::process::Output {
+    let (host, login) = (board.rest().to_string(), format!("ann:{PASSWORD}"));
+    board.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", list])
+}
+
 #[test]
 #[ignore = "slow: CPU time"]
 fn an_admin_on_the_network_repeats_an_import_that_has_refused_private_files() {
@@ -420,10 +426,9 @@ fn an_admin_on_the_network_repeats_an_import_that_has_refused_private_files() {
         let other = &target.peers[0];
         other.add_user("ann", &[]);
         other.runs(&format!("mkdir own; access own --owner ann; quota own 1B; add -r --no-pin {trip}"));
-        let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
         let import = |number: u8| {
             let list = format!("{backup}/pinset-00000{number}.ndjson");
-            other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list])
+            import_as_ann(other, &list)
         };
         let refused = import(1);
         assert!(String::from_utf8_lossy(&refused.stderr).contains("not restored: own/trip"), "{refused:?}");
@@ -445,9 +450,8 @@ fn an_admin_on_the_network_repeats_an_import_of_a_common_folder_with_a_refused_p
     let (trip, copies) = (source.local("trip", &FILES), source.local("copies", &[("z", "four")]));
     board.runs(&format!("add -r --into common {trip}; add -r --into ann {copies}; backup {backup}"));
     other.runs(&format!("mkdir common; quota common 1B; quota ann 1B; add -r --no-pin {trip}"));
-    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
     let list = format!("{backup}/pinset-000001.ndjson");
-    let import = || other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+    let import = || import_as_ann(other, &list);
     assert!(!import().status.success());
     other.runs("quota common 1MB; quota ann 1MB");
     let imported = import();
@@ -466,10 +470,9 @@ fn an_unfinished_import_says_that_it_keeps_nothing_for_a_rejected_line() {
     let (trip, copies) = (source.local("trip", &FILES), source.local("copies", &[("z", "four")]));
     board.runs(&format!("add -r --into ann {copies}; backup {backup}; add -r {trip}; backup {backup}"));
     other.runs(&format!("quota ann 1B; add -r --no-pin {trip}"));
-    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
     for (number, is_rejected) in [(1, false), (2, true)] {
         let list = format!("{backup}/pinset-00000{number}.ndjson");
-        let output = other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+        let output = import_as_ann(other, &list);
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(said.contains("kept for a week"), "{output:?}");
         assert_eq!(said.contains(WARNING), is_rejected, "{output:?}");
@@ -492,9 +495,8 @@ fn the_claim_of_another_list_on_a_common_folder_opens_no_deleted_private_file() 
     for commits in (1..).take_while(|_| !overview(board).contains("keeps 1 pin")) {
         board.stopping_after(commits, || board.refuses(&["pin", "import", &list], "PINFOLD_TEST_COMMITS"));
     }
-    let (host, login) = (board.rest().to_string(), format!("ann:{PASSWORD}"));
     let newer = format!("{backup}/pinset-000002.ndjson");
-    let refused = board.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &newer]);
+    let refused = import_as_ann(board, &newer);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("belongs to a private folder"), "{refused:?}");
     assert_eq!(ann.status(board.rest(), &format!("GET /ipfs/{file}")), 403);
 }
@@ -511,8 +513,7 @@ fn an_admin_on_the_network_imports_private_files_beside_another_restore() {
     let target = home(&json!({}));
     let other = &target.peers[0];
     other.add_user("ann", &[]);
-    let (host, login) = (other.rest().to_string(), format!("ann:{PASSWORD}"));
-    let import = || other.ctl(&["--host", &host, "--basic-auth", &login, "-f", "pin", "import", &list]);
+    let import = || import_as_ann(other, &list);
     assert_eq!(send(other.rest(), "POST", "/restore/begin?restore=7", &[], Some(b"{}")).unwrap().status, 200);
     assert!(overview(other).contains("an unfinished restore"));
     let imported = import();

@@ -44,8 +44,8 @@ impl Importer {
         Ok(pin)
     }
 
-    /// Whether a pin has the claim of this import, or of another run that hides it. Its links are not checked then, because
-    /// they may lead to the private files that the claiming run has refused.
+    /// Whether a pin has the claim of this import, or any claim while a restore hides it. Its links are not checked then,
+    /// because they may lead to the private files that the claiming run has refused.
     fn continues_claim(&self, pin: &Cid) -> Result<bool> {
         let Some(claim) = self.files.tree.restore_claim(pin)? else { return Ok(false) };
         Ok(Some(claim.restore) == self.restore || self.files.tree.is_hidden_by_restore(pin)?)
