@@ -358,6 +358,7 @@ fn is_unchanged(new: &FetchedSnapshot, old: &Manifest, open: impl Fn(BackupPart)
             .all(|part| new.sha256.get(part) == old.sha256.get(part))
         && new.snapshot.cluster == old.snapshot.cluster
         && new.snapshot.sharing == old.snapshot.sharing
+        && new.snapshot.deleted == old.snapshot.deleted
         && new.snapshot.left_out == old.snapshot.left_out
         && old.sha256.iter().all(is_intact)
 }

@@ -13,6 +13,7 @@ mod support;
 mod access {
     mod budget_shares;
     mod deleted;
+    mod deleted_in_backups;
     mod later_restrictions;
     pub(crate) mod linking;
     mod links;

@@ -133,6 +133,7 @@ impl Rest {
         }
         let rules = TreeRules {
             unmark: switch(&call, "unmark")?,
+            is_list: true,
             import: restore_id(&call)?,
             publishes: switch(&call, "public")?,
             ..TreeRules::default()

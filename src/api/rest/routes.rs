@@ -195,7 +195,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.backup_unfetched(call).await;
         POST "/restore/begin" Owner Pinfold Holders "For `pinfold restore`: starts or continues the restore `restore=NUMBER`.",
             |api, call| api.begin_restore(call).await;
-        POST "/restore/hidden" Owner Pinfold Holders "For `pinfold restore`: fingerprints of the files, of which the private ones are hidden until the restore ends, and later the CIDs of those that it has sent but leaves out.",
+        POST "/restore/hidden" Owner Pinfold Holders "For `pinfold restore`: fingerprints of the files, of which the private ones are hidden until the restore ends; the CIDs of private files that were deleted for good; and later those of the files that it has sent but leaves out.",
             |api, call| api.hide_restored(call).await;
         POST "/restore/stored" Owner Pinfold Holders "For `pinfold restore` on a board: how many blocks at the start of a JSON array of up to 512 CIDs are stored already.",
             |api, call| api.stored_blocks(call).await;

@@ -32,6 +32,7 @@ pub(crate) fn request_pin_list(client: &Client) -> Outcome<(BackupHeader, Stream
         taken: Timestamp::now().trunc(),
         left_out: vec![LeftOut::new("older_board", text)],
         sharing: SavedSharing::default(),
+        deleted: Vec::new(),
     };
     let answer = client.open(&Method::GET, "/allocations?tree=true")?;
     Ok((BackupHeader { snapshot, secrets: None }, answer))

@@ -12,7 +12,7 @@ use pinfold_state::tree::{
     content_fingerprint, folder_fingerprint, Entry, EntryId, RestoreId, StoredCid, REMOVED, ROOT,
 };
 use serde::de::IgnoredAny;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// Most fingerprints in one line of a request.
 const FINGERPRINTS_PER_LINE: usize = 2_000;
@@ -25,6 +25,8 @@ pub struct SavedFiles {
     restricted: HashSet<EntryId>,
     /// The pins of added folders that `lines` has, each with its `open_folder`.
     keepers: HashSet<(Option<EntryId>, u64)>,
+    /// The [`folder_fingerprint`]s of the pins that may have deleted files.
+    unpruned: BTreeSet<u64>,
     /// See [`SavedFingerprints::open_folder`].
     open_folder: Option<EntryId>,
 }
@@ -54,6 +56,7 @@ impl SavedFiles {
         if self.keepers.insert((self.open_folder, content_fingerprint(&pin))) {
             self.add_fingerprint(content_fingerprint(&pin));
             self.add_fingerprint(folder_fingerprint(&pin));
+            self.unpruned.extend(located.record.beside_deleted.then(|| folder_fingerprint(&pin)));
         }
     }
 
@@ -68,13 +71,22 @@ impl SavedFiles {
             _ => self.lines.push(SavedFingerprints {
                 open_folder,
                 fingerprints: vec![fingerprint],
-                left_out: None,
+                ..SavedFingerprints::default()
             }),
         }
     }
 
-    pub fn hide(self, client: &Client, id: RestoreId) -> Outcome {
-        send(client, id, self.lines.into_iter().map(Ok))
+    /// Also hides the private content that was `deleted` for good before the backup.
+    pub fn hide(mut self, client: &Client, id: RestoreId, deleted: &[StoredCid]) -> Outcome {
+        // A file that was deleted from a common folder may have a private copy, which may not come back.
+        if self.lines.iter().any(|line| line.open_folder.is_none()) {
+            self.open_folder = None;
+            std::mem::take(&mut self.unpruned).into_iter().for_each(|pin| self.add_fingerprint(pin));
+        }
+        let deleted = deleted
+            .chunks(CIDS_PER_LINE)
+            .map(|cids| SavedFingerprints { deleted: cids.to_vec(), ..SavedFingerprints::default() });
+        send(client, id, self.lines.into_iter().chain(deleted).map(Ok))
     }
 }
 

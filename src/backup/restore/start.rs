@@ -96,7 +96,8 @@ impl Restorer<'_> {
         })?;
         let files = std::mem::take(&mut self.scope.files);
         if self.rules.restore.is_some() && !self.options.dry_run {
-            files.hide(client, id)?;
+            let manifest = saved.and_then(|saved| saved.manifest.as_ref());
+            files.hide(client, id, manifest.map_or(&[], |manifest| &manifest.snapshot.deleted))?;
         }
         Ok(())
     }

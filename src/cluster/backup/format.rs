@@ -62,6 +62,9 @@ pub struct SnapshotInfo {
     pub taken: Timestamp,
     pub left_out: Vec<LeftOut>,
     pub sharing: SavedSharing,
+    /// Private content that was deleted for good, and that the pins may still have. Backups before 0.42 do not say.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted: Vec<StoredCid>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -21,10 +21,12 @@ use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::mirrors::MirrorLookup as _;
 use pinfold_state::tree::mirrors::MirrorNetwork;
 use pinfold_state::tree::{
-    is_common, Lookup as _, RestoreLookup as _, StoredCid, Tree, Viewer, FIRST_IMPORT_ID, LINKED,
+    hidden_garbage, is_common, Lookup as _, RestoreLookup as _, StoredCid, Tree, Viewer, FIRST_IMPORT_ID,
+    LINKED,
 };
 use pinfold_state::{AlertSecret, ClusterName, SharedAddress};
 use smol::lock::Semaphore;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,11 +41,17 @@ const MIRROR_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes of lines that are read ahead.
 const PAGE_BYTES: usize = 256 << 10;
 
+/// Most CIDs of deleted private content in a backup. They take 3.5 MB of its manifest.
+const MAX_DELETED: usize = 50_000;
+
 const BOARDS: &str =
     "the boards themselves: members, invitations, the audit log, service.json and identity.json";
 const SECRETS: &str = "users, tokens, the certificate authority, IPNS keys, the settings of sources and mirrors, and the addresses of share links";
 const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
+const MANY_DELETED: &str =
+    "which of many files that were deleted for good were private: after a restore, users who \
+    know their CIDs could read them, so back up again after `pinfold ipfs gc`";
 
 impl BackupService {
     /// The lines of a backup with what the caller may see: a [`BackupHeader`], the pin list, and
@@ -98,9 +106,13 @@ impl BackupService {
             taken: Timestamp::now().trunc(),
             left_out: vec![LeftOut::new("boards", BOARDS)],
             sharing: SavedSharing::default(),
+            deleted: Vec::new(),
         };
         if *viewer == Viewer::Board {
             snapshot.sharing = sharing(tree)?;
+            let (deleted, left_out) = named_deleted(hidden_garbage::in_pins(tree))?;
+            snapshot.deleted = deleted;
+            snapshot.left_out.extend(left_out);
         } else {
             snapshot.left_out.push(LeftOut::new("private", PRIVATE));
         }
@@ -176,6 +188,20 @@ fn has_limits(tree: &Tree) -> Result<bool> {
     Ok(has)
 }
 
+/// The distinct CIDs up to the limit, and the warning if there are more.
+fn named_deleted(found: impl Iterator<Item = Result<Cid>>) -> Result<(Vec<StoredCid>, Option<LeftOut>)> {
+    let (mut deleted, mut left_out) = (BTreeSet::new(), None);
+    for cid in found {
+        let cid = cid?;
+        if deleted.len() == MAX_DELETED && !deleted.contains(&cid) {
+            left_out = Some(LeftOut::new("deleted_files", MANY_DELETED));
+            break;
+        }
+        deleted.insert(cid);
+    }
+    Ok((deleted.into_iter().map(StoredCid).collect(), left_out))
+}
+
 fn sharing(tree: &Tree) -> Result<SavedSharing> {
     let publicity = PublicSettings::read(&*tree.0)?;
     let mut public = Vec::new();
@@ -232,4 +258,19 @@ fn fill_vault(secrets: &mut SavedSecrets, vault: &Vault) -> Vec<String> {
     }
     secrets.alerts = secrets.alerts.filter(|alerts| copy(alerts, "the alert settings".to_owned()));
     dropped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+
+    #[test]
+    fn a_backup_says_when_it_cannot_name_all_deleted_files() {
+        for (count, is_whole) in [(MAX_DELETED, true), (MAX_DELETED + 1, false)] {
+            let found = (0..count).chain([0]).map(|n| Ok(cid_of(1, RAW, &n.to_be_bytes())));
+            let (deleted, left_out) = named_deleted(found).unwrap();
+            assert_eq!((deleted.len(), left_out.is_none()), (MAX_DELETED, is_whole));
+        }
+    }
 }

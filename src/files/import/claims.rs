@@ -32,6 +32,7 @@ impl TreeMerge {
             return Err(Error::not_found("the cluster did not take its content"));
         }
         let entry = &mut record.entry;
+        self.deleted.admit(entry).await?;
         let mut pins = Vec::from_iter(self.pin(entry.preview)?);
         if let Some(pin) = self.pin(entry.keeper)? {
             let is_part = entry.is_folder() || entry.is_bundled();

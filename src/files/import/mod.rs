@@ -38,6 +38,7 @@ pub use sharing::offer_id;
 pub use unfinished::{mark_id, token_id, DiscardedRestores, SavedFingerprints, RESTORE_KEPT_FOR};
 
 use super::place::IncomingEntry;
+use super::rights::deleted_guard::DeletedGuard;
 use super::{joined, new_id, Files, OnConflict, WriteTarget};
 use cid::Cid;
 use futures::{Stream, StreamExt as _};
@@ -78,6 +79,9 @@ pub struct TreeRules {
     pub shared: Option<Vec<EntryId>>,
     /// When the backup was made, in seconds since 1970. Commands before 0.31 do not say.
     pub taken: Option<i64>,
+    /// Whether the entries are those of an imported list, which proves nothing about their content.
+    #[serde(skip)]
+    pub is_list: bool,
     /// The restore that has the claims of an imported list. The merge ends it, unless an entry fails.
     #[serde(skip)]
     pub import: Option<RestoreId>,
@@ -185,6 +189,7 @@ struct TreeMerge {
     files: Files,
     rules: TreeRules,
     reader: Option<Viewer>,
+    deleted: DeletedGuard,
     /// Users who share only their name with an account in the backup.
     namesakes: Vec<String>,
     sharing: sharing::LaterSharing,
@@ -220,8 +225,9 @@ impl Files {
         let mut merge = Box::new(TreeMerge {
             sharing: sharing::LaterSharing::find(&files, rules.shared.as_deref())?,
             has_shared_origin: false,
+            deleted: if rules.is_list { self.deleted_guard().await? } else { DeletedGuard::default() },
             namesakes: files.namesakes(&rules)?,
-            queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
+            queue: CommitQueue::new(files.clone(), &rules, reader.is_some()),
             reader,
             files,
             rules,

@@ -1,12 +1,14 @@
 //! Collects the operations of many entries into batches, and reports each entry's outcome.
 
 use super::half_restored::dropping_cid;
-use super::{ChangeKind, Destination, MergeChange, TreeReport};
+use super::{ChangeKind, Destination, MergeChange, TreeReport, TreeRules};
 use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_state::tree::{hidden_garbage, Entry, EntryId, Lookup as _, Op, OpBatch};
+use pinfold_state::tree::{
+    hidden_garbage, refusal_fingerprint, Entry, EntryId, Lookup as _, Op, OpBatch, RestoreId,
+};
 use std::collections::{HashMap, HashSet};
 
 /// Most changes that are listed, in a full report and in a brief one; more are counted.
@@ -42,6 +44,10 @@ pub(super) struct CommitQueue {
     placed: HashMap<usize, PlacedEntry>,
     /// The pins of the entries that have not come back.
     pub(super) failed_pins: HashSet<Cid>,
+    /// The restore that has the claims of an imported list.
+    import: Option<RestoreId>,
+    /// The [`refusal_fingerprint`]s that are not committed yet.
+    refused: Vec<u64>,
     is_dry_run: bool,
     has_committed: bool,
     report: TreeReport,
@@ -51,7 +57,7 @@ pub(super) struct CommitQueue {
 }
 
 impl CommitQueue {
-    pub(super) fn new(files: Files, is_dry_run: bool, is_brief: bool) -> CommitQueue {
+    pub(super) fn new(files: Files, rules: &TreeRules, is_brief: bool) -> CommitQueue {
         let (batch, items, names, placed, failed_pins, report) = Default::default();
         let max_listed = if is_brief { MAX_LISTED_BRIEFLY } else { MAX_LISTED };
         CommitQueue {
@@ -61,7 +67,9 @@ impl CommitQueue {
             names,
             placed,
             failed_pins,
-            is_dry_run,
+            import: rules.import,
+            refused: Vec::new(),
+            is_dry_run: rules.dry_run,
             has_committed: false,
             report,
             max_listed,
@@ -92,7 +100,19 @@ impl CommitQueue {
     /// Records the failed pins, and returns the operation that keeps private content hidden.
     fn leaving_out(&mut self, content: EntryContent) -> Result<Option<Op>> {
         self.failed_pins.extend(content.pins);
-        content.inner.map_or(Ok(None), |cid| hidden_garbage::hiding_left_out(&self.files.tree, cid))
+        let Some(cid) = content.inner else { return Ok(None) };
+        let hiding = hidden_garbage::hiding_left_out(&self.files.tree, cid)?;
+        if hiding.is_some() && !hidden_garbage::contains(&self.files.tree, &cid)? {
+            self.refused.push(refusal_fingerprint(&cid));
+        }
+        Ok(hiding)
+    }
+
+    /// Call this before the refused content is hidden, or the next run could take it for deleted.
+    async fn note_refused(&mut self) -> Result<()> {
+        let refused = std::mem::take(&mut self.refused);
+        let Some(id) = self.import else { return Ok(()) };
+        self.files.hide_run(id, refused).await
     }
 
     pub(super) fn is_reserved(&self, folder: EntryId, name: &Name) -> bool {
@@ -137,6 +157,7 @@ impl CommitQueue {
     }
 
     pub(super) async fn flush(&mut self) -> Result<()> {
+        self.note_refused().await?;
         let (ops, items) = (self.batch.take(), std::mem::take(&mut self.items));
         self.names.clear();
         let (sizes, changes): (Vec<_>, Vec<_>) = items.into_iter().unzip();
@@ -156,6 +177,7 @@ impl CommitQueue {
         for (_, entry) in refused {
             hiding.extend(self.leaving_out(entry.content)?);
         }
+        self.note_refused().await?;
         self.files.commit(hiding).await?;
         for (change, refusal) in changes.into_iter().zip(refusals) {
             match (change, refusal) {

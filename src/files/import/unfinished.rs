@@ -35,6 +35,9 @@ pub struct SavedFingerprints {
     /// Sent once the entries are back. Boards before 0.41.2 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_out: Option<LeftOutFiles>,
+    /// Private content that was deleted for good before the backup. Boards before 0.42 ignore it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted: Vec<StoredCid>,
 }
 
 /// The result of [`Files::discard_restores`].
@@ -111,9 +114,10 @@ impl Files {
         Files { has_only_list: true, ..self }.restoring(Some(id))
     }
 
-    /// The view for the claims of that import. They show nothing, so it does not matter which restore hides their content.
+    /// The view for the claims and entries of an import. It does not matter which restore hides their content, since
+    /// claims show nothing, and entries have readers of their own.
     pub(crate) fn for_import_claims(&self) -> Files {
-        Files { is_restoring: true, ..self.clone() }
+        Files { is_restoring: true, has_only_list: true, ..self.clone() }
     }
 
     /// Ends a failed import that has no claim. It expires otherwise, so a failure is only logged.
@@ -149,7 +153,10 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("restore")?;
         let (mut run, mut kept) = (Vec::new(), KeptByPin::default());
-        while let Some(SavedFingerprints { open_folder, fingerprints, left_out }) = lists.try_next().await? {
+        while let Some(SavedFingerprints { open_folder, fingerprints, left_out, deleted }) =
+            lists.try_next().await?
+        {
+            self.service.placement.hide_garbage(deleted.into_iter().map(|cid| cid.0).collect()).await?;
             if let Some(named) = left_out {
                 self.hide_named_files(named, &mut kept).await?;
             }
@@ -168,7 +175,7 @@ impl Files {
         self.hide_run(id, run).await
     }
 
-    async fn hide_run(&self, id: RestoreId, mut run: Vec<u64>) -> Result<()> {
+    pub(super) async fn hide_run(&self, id: RestoreId, mut run: Vec<u64>) -> Result<()> {
         run.sort_unstable();
         for files in run.chunks(MAX_HIDDEN) {
             self.commit(vec![Op::Restore(RestoreStep::Hide(id, files.to_vec()))]).await?;

@@ -9,7 +9,7 @@ use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{
-    hidden_garbage, is_common, Node, Op, OpBatch, RestoreLookup as _, StoredCid, FIRST_IMPORT_ID, ROOT,
+    hidden_garbage, is_common, Node, Op, OpBatch, RestoreLookup as _, StoredCid, ROOT,
 };
 use pinfold_state::Command;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ impl Files {
             if answers.len() < local.holder_ids().len() {
                 return Ok(());
             }
-            // An import lists hashes before it sends their blocks.
-            if self.tree.restores()?.iter().any(|(id, _)| *id >= FIRST_IMPORT_ID) {
+            // A restore or an import lists hashes before it sends their blocks.
+            if !self.tree.restores()?.is_empty() {
                 continue;
             }
             let is_gone = |n: &usize| answers.iter().all(|has| has.get(*n) == Some(&false));

@@ -23,7 +23,7 @@ use std::time::Duration;
 /// How long the visible pins are searched for a second copy of private content.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most private CIDs for which one search is made.
-const MAX_SUSPECTS: usize = 10_000;
+pub(super) const MAX_SUSPECTS: usize = 10_000;
 /// How many files tell whose a folder is.
 const SAMPLE: usize = 8;
 /// Most folders and files that a walk has found and not read yet.
@@ -263,9 +263,13 @@ impl Files {
         if suspects.is_empty() || self.hides_unpublished {
             return refuse_any(&suspects);
         }
+        refuse_any(&self.without_visible_copy(suspects).await?)
+    }
+
+    pub(super) async fn without_visible_copy(&self, suspects: Suspects) -> Result<Suspects> {
         let files = self.clone();
         let suspects = runtime::unblock(move || files.not_in_visible_files(suspects)).await?;
-        refuse_any(&self.not_in_plain_pins(suspects).await?)
+        self.not_in_plain_pins(suspects).await
     }
 
     #[boxed]

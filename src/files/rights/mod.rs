@@ -10,6 +10,7 @@
 //! | `reading` | the same for blocks |
 //! | `linking`, `block_guard` | blocks that link to private content |
 //! | `left_out` | private files that a restore has stored inside a folder, but not brought back |
+//! | `deleted_guard` | entries of a list that name deleted private content |
 //! | `garbage_cleanup` | when deleted private content need no longer be hidden |
 //! | `read_grant` | whether a running download may go on |
 //! | `quota` | what counts towards a quota |
@@ -19,6 +20,7 @@
 pub(super) mod access;
 mod actions;
 pub(crate) mod block_guard;
+pub(crate) mod deleted_guard;
 pub(super) mod garbage_cleanup;
 pub(crate) mod left_out;
 pub(crate) mod linking;

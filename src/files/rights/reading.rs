@@ -136,11 +136,12 @@ impl Files {
         checked
     }
 
-    /// Whether this was deleted from a restricted folder, and the caller has not brought it back.
-    fn is_hidden_garbage(&self, cid: &Cid) -> Result<bool> {
-        Ok((!self.is_restoring || self.has_only_list)
-            && !self.is_adopting
+    /// Whether this was deleted from a restricted folder, and the caller has not brought it back. An import may go on with
+    /// what an earlier run has refused.
+    pub(super) fn is_hidden_garbage(&self, cid: &Cid) -> Result<bool> {
+        Ok(!self.is_adopting
             && hidden_garbage::contains(&self.tree, cid)?
+            && !(self.is_restoring && (!self.has_only_list || self.tree.was_refused_by_import(cid)?))
             && !self.has_supplied(cid))
     }
 

@@ -3,7 +3,7 @@
 //! Those files have no entry that would say who may read them. So a board that shares everything withholds
 //! such a pin until it has been pruned, or the leader has found that all its files are still needed.
 
-use super::{rows, unfinished_folders, Lookup, Op, RestoreLookup as _, StoredCid};
+use super::{rows, unfinished_folders, Lookup, Op, RestoreLookup as _, StoredCid, Tree};
 use crate::transaction::Transaction;
 use crate::version;
 use cid::Cid;
@@ -47,6 +47,13 @@ pub(super) fn is_noted_as_missing(state: &impl Lookup, pin: &Cid) -> Result<bool
 
 pub fn are_in_any_pin(state: &impl Lookup) -> Result<bool> {
     Ok(!state.rows(rows::DELETED_FILES, b"", 1)?.is_empty())
+}
+
+/// False if no pin [may have them](may_be_in). True if that cannot be read.
+pub fn may_be_in_any_pin(tree: &Tree) -> bool {
+    are_in_any_pin(tree) != Ok(false)
+        || !unfinished_folders::pins(tree).is_ok_and(|pins| pins.is_empty())
+        || !tree.restores().is_ok_and(|all| all.is_empty())
 }
 
 pub(super) fn note(txn: &mut Transaction, keeper: &Cid) -> Result<()> {

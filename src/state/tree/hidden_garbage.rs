@@ -5,7 +5,8 @@
 
 use super::apply::TreeEditor;
 use super::{
-    is_common, rows, EntryId, Lookup, NodePath, Op, RestoreLookup, StoredCid, LINKED, REMOVED, ROOT,
+    deleted_files, is_common, rows, EntryId, Lookup, Node, NodePath, Op, RestoreLookup, StoredCid, Tree,
+    DISCARDED, LINKED, REMOVED, ROOT,
 };
 use crate::codec::check_cid;
 use crate::version;
@@ -54,6 +55,38 @@ pub fn page(state: &impl Lookup, after: Option<&Cid>, limit: usize) -> Result<Ve
     let damaged = |_| Error::corrupt("the list of deleted private files is damaged");
     let rows = state.rows(rows::HIDDEN_GARBAGE, &after, limit)?;
     rows.iter().map(|(hash, _)| Ok(Cid::new_v1(RAW, Hash::from_bytes(hash).map_err(damaged)?))).collect()
+}
+
+/// The whole list, as raw CIDs. Blocks.
+pub fn all(tree: &Tree) -> impl Iterator<Item = Result<Cid>> + '_ {
+    let mut last = None;
+    std::iter::from_fn(move || {
+        let next = page(tree, last.as_ref(), 1).map(|mut page| page.pop()).transpose()?;
+        Some(next.inspect(|cid| last = Some(*cid)))
+    })
+}
+
+/// The content and the preview of an entry, as raw CIDs. Empty files and folders are never private.
+fn content_of(node: &Node) -> impl Iterator<Item = Cid> {
+    let both = node.cid().filter(|_| node.size > 0).into_iter().chain(node.preview.map(|preview| preview.0));
+    both.filter(|cid| check_cid(cid).is_ok()).map(|cid| Cid::new_v1(RAW, *cid.hash()))
+}
+
+fn content_below(nodes: impl Iterator<Item = Result<(String, Node)>>) -> impl Iterator<Item = Result<Cid>> {
+    nodes.flat_map(|found| match found {
+        Ok((_, node)) => content_of(&node).map(Ok).collect(),
+        Err(error) => vec![Err(error)],
+    })
+}
+
+/// The hidden content that a pin may still have, as raw CIDs, some of them repeatedly: what share links keep, what waits
+/// to be purged, and the whole list while a folder's pin is not pruned. Blocks.
+pub fn in_pins(tree: &Tree) -> impl Iterator<Item = Result<Cid>> + '_ {
+    let linked = content_below(tree.walk(LINKED));
+    let linked = linked.filter(|cid| cid.as_ref().map_or(true, |cid| contains(tree, cid) != Ok(false)));
+    let is_restricted = |node: &Node| node.folder != DISCARDED || awaits_purge(tree, node.id) != Ok(false);
+    let listed = deleted_files::may_be_in_any_pin(tree).then(|| all(tree));
+    linked.chain(content_below(tree.walk(DISCARDED).only(is_restricted))).chain(listed.into_iter().flatten())
 }
 
 impl TreeEditor<'_> {

@@ -120,6 +120,11 @@ pub fn folder_fingerprint(pin: &Cid) -> u64 {
     !content_fingerprint(pin)
 }
 
+/// What an import hides to say that private content is [hidden garbage](super::hidden_garbage) only because it was refused.
+pub fn refusal_fingerprint(cid: &Cid) -> u64 {
+    content_fingerprint(cid) ^ 1
+}
+
 fn bucket_of(fingerprint: u64) -> u16 {
     (fingerprint >> (u64::BITS - BUCKETS.ilog2())) as u16
 }
@@ -194,6 +199,11 @@ pub trait RestoreLookup: Lookup {
     /// See [`folder_fingerprint`]. Commands before 0.41.1 do not say.
     fn has_restored_private_files(&self, pin: &Cid) -> Result<bool> {
         is_hidden(self, folder_fingerprint(pin))
+    }
+
+    /// See [`refusal_fingerprint`]. Boards before 0.42 do not say.
+    fn was_refused_by_import(&self, cid: &Cid) -> Result<bool> {
+        is_hidden(self, refusal_fingerprint(cid))
     }
 
     /// A [`RestoreStep::NoteShared`] for each id, if the cluster version has it.

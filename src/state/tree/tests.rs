@@ -1,6 +1,7 @@
 pub(crate) mod claims;
 mod direct_pins;
 mod export;
+mod hidden_garbage;
 mod unfinished_folders;
 
 use super::transfer::records_in;

@@ -5,9 +5,9 @@
 //! run out first, the last one is repeated.
 
 use super::{
-    deleted_files, direct_pins, publicity, saved_marks, unfinished_folders, Claim, DormantSettings, Entry,
-    EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention,
-    StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
+    deleted_files, direct_pins, publicity, saved_marks, Claim, DormantSettings, Entry, EntryId, EntrySetting,
+    EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree, Viewer,
+    LINKED, REMOVED, ROOT,
 };
 use crate::{mark_in, Pin, PinMode, PinReader};
 use cid::Cid;
@@ -52,7 +52,7 @@ pub struct EntryRecord {
     preview_bytes: Option<u32>,
     /// Its keeper may hold [deleted files](deleted_files).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    beside_deleted: bool,
+    pub beside_deleted: bool,
     /// It is a folder that [may lack files](deleted_files::may_be_missing).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub half_restored: bool,
@@ -342,9 +342,7 @@ impl Tree {
             })
         });
         let tree = self.clone();
-        let has_deleted_files = deleted_files::are_in_any_pin(self) != Ok(false)
-            || !unfinished_folders::pins(self).is_ok_and(|pins| pins.is_empty())
-            || !self.restores().is_ok_and(|all| all.is_empty());
+        let has_deleted_files = deleted_files::may_be_in_any_pin(self);
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;

@@ -7,13 +7,13 @@ use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 use serde_json::json;
 
-fn is_refused(peer: &Peer, login: &Login, cid: &str) -> bool {
+pub(super) fn is_refused(peer: &Peer, login: &Login, cid: &str) -> bool {
     let answer = login.post_file(peer, &format!("/api/v0/block/stat?offline=true&arg={cid}"), b"");
     answer.text().contains("belongs to a private folder")
 }
 
 /// Collects garbage, and waits until this board has looked at what it hides.
-fn collect(peer: &Peer) {
+pub(super) fn collect(peer: &Peer) {
     let before = peer.rounds("hidden-garbage");
     peer.runs("ipfs gc --local");
     becomes(true, || peer.rounds("hidden-garbage") > before);

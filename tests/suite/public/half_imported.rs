@@ -469,6 +469,7 @@ fn an_unfinished_import_says_that_it_keeps_nothing_for_a_rejected_line() {
     other.add_user("ann", &[]);
     let (trip, copies) = (source.local("trip", &FILES), source.local("copies", &[("z", "four")]));
     board.runs(&format!("add -r --into ann {copies}; backup {backup}; add -r {trip}; backup {backup}"));
+    other.runs(&format!("add --into ann {trip}/a; rm ann/a; removed --empty"));
     other.runs(&format!("quota ann 1B; add -r --no-pin {trip}"));
     for (number, is_rejected) in [(1, false), (2, true)] {
         let list = format!("{backup}/pinset-00000{number}.ndjson");
@@ -499,6 +500,57 @@ fn the_claim_of_another_list_on_a_common_folder_opens_no_deleted_private_file() 
     let refused = import_as_ann(board, &newer);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("belongs to a private folder"), "{refused:?}");
     assert_eq!(ann.status(board.rest(), &format!("GET /ipfs/{file}")), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_admin_on_the_network_imports_no_deleted_private_file_whose_pin_is_here() {
+    for place in ["ann", "common"] {
+        let mut cluster = home(&json!({}));
+        cluster.peers[0].split_batches();
+        let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+        let ann = board.add_user("ann", &[]);
+        let folder = board.does(&["add", "-Q", "-r", "--into", place, &cluster.local("trip", &FILES)]);
+        let file = board.does(&["ls", "--cid", &format!("{place}/trip/in/z")]);
+        // The command sends the entries only if a line has passed.
+        board.put("note", "milk");
+        board.runs(&format!("backup {backup}; mv {place}/trip/in/z ann/z"));
+        // The other files have copies, and so may come back.
+        board.runs(&format!("add --into ann {0}/a {0}/in/b {0}/in/c", cluster.local("trip", &[])));
+        board.runs(&format!("rm ann/z {place}/trip; removed --empty"));
+        becomes(false, || is_pinned(board, &folder));
+        let list = format!("{backup}/pinset-000001.ndjson");
+        for commits in (1..).take_while(|_| !overview(board).contains("keeps 1 pin")) {
+            assert!(!board.stopping_after(commits, || with_claims(board, &list)));
+        }
+        let said = String::from_utf8_lossy(&import_as_ann(board, &list).stderr).into_owned();
+        assert!(said.contains(&format!("not restored: {place}/trip/in/z: its content belongs")), "{said}");
+        assert_eq!(board.names(&format!("{place}/trip/in")), ["b", "c"]);
+        assert_eq!(ann.status(board.rest(), &format!("GET /ipfs/{file}")), 403);
+        board.runs(&format!("ipfs gc; pin import {list}"));
+        assert_eq!(board.read(&format!("{place}/trip/in/z")), "four");
+        assert_is_finished(board);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_admin_on_the_network_imports_no_deleted_private_preview_whose_pin_is_here() {
+    let mut cluster = home(&json!({}));
+    cluster.peers[0].split_batches();
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    board.put("ann/picture", "large");
+    assert_eq!(Login::default().ask(board, "PUT /previews/ann/picture", "GIF89a").0, 204);
+    board.runs(&format!("backup {backup}; rm ann/picture; removed --empty"));
+    board.put("copy", "large");
+    let list = format!("{backup}/pinset-000001.ndjson");
+    for commits in (1..).take_while(|_| !overview(board).contains("keeps 1 pin")) {
+        assert!(!board.stopping_after(commits, || with_claims(board, &list)));
+    }
+    import_as_ann(board, &list);
+    assert_eq!(board.read("ann/picture"), "large");
+    assert_eq!(board.request("GET", "/files/ann/picture?format=preview").unwrap().0, 404);
 }
 
 #[test]

@@ -3,13 +3,11 @@
 
 use super::{CheckedBatch, Importer};
 use crate::Files;
-use cid::Cid;
 use pinfold_base::input::pins::ListEntry;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::PinMode;
 use pinfold_base::{Error, Result};
 use pinfold_state::tree::transfer::was_replaced;
-use pinfold_state::tree::RestoreLookup as _;
 use pinfold_state::Pin;
 
 impl Importer {
@@ -44,13 +42,6 @@ impl Importer {
         Ok(pin)
     }
 
-    /// Whether a pin has the claim of this import, or any claim while a restore hides it. Its links are not checked then,
-    /// because they may lead to the private files that the claiming run has refused.
-    fn continues_claim(&self, pin: &Cid) -> Result<bool> {
-        let Some(claim) = self.files.tree.restore_claim(pin)? else { return Ok(false) };
-        Ok(Some(claim.restore) == self.restore || self.files.tree.is_hidden_by_restore(pin)?)
-    }
-
     /// Takes the pins that link to private content out of a batch.
     #[boxed]
     pub(super) async fn check_links(&self, checked: &mut CheckedBatch) -> Result<()> {
@@ -68,9 +59,6 @@ impl Importer {
         );
         let claimant = self.files.for_import_claims();
         for (line, root, is_claimed) in roots {
-            if is_claimed && self.continues_claim(&root)? {
-                continue;
-            }
             let author = if is_claimed { &claimant } else { &author };
             let Err(error) = author.check_linked(root, false).await else { continue };
             checked.summary.refuse(line, &error);

@@ -75,13 +75,7 @@ impl PrivateContentList {
 }
 
 fn deleted(tree: &Tree) -> impl Iterator<Item = Result<PrivateCid>> + '_ {
-    let mut last = None;
-    let mut next = move || {
-        let Some(cid) = hidden_garbage::page(tree, last.as_ref(), 1)?.pop() else { return Ok(None) };
-        last = Some(cid);
-        Ok(Some(PrivateCid { format: FORMAT, cid: StoredCid(cid), pin: None }))
-    };
-    std::iter::from_fn(move || next().transpose())
+    hidden_garbage::all(tree).map(|cid| Ok(PrivateCid { format: FORMAT, cid: StoredCid(cid?), pin: None }))
 }
 
 /// Stores know blocks only by their hashes.
