@@ -227,7 +227,7 @@ impl Files {
             has_shared_origin: false,
             deleted: if rules.is_list { self.deleted_guard().await? } else { DeletedGuard::default() },
             namesakes: files.namesakes(&rules)?,
-            queue: CommitQueue::new(files.clone(), &rules, reader.is_some()),
+            queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
             reader,
             files,
             rules,

@@ -1,13 +1,14 @@
 //! Collects the operations of many entries into batches, and reports each entry's outcome.
 
 use super::half_restored::dropping_cid;
-use super::{ChangeKind, Destination, MergeChange, TreeReport, TreeRules};
+use super::{ChangeKind, Destination, MergeChange, TreeReport};
 use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_state::tree::{
-    hidden_garbage, refusal_fingerprint, Entry, EntryId, Lookup as _, Op, OpBatch, RestoreId,
+    hidden_garbage, refusal_fingerprint, return_fingerprint, Entry, EntryId, Lookup as _, Op, OpBatch,
+    RestoreLookup as _, RestoreStep,
 };
 use std::collections::{HashMap, HashSet};
 
@@ -44,10 +45,8 @@ pub(super) struct CommitQueue {
     placed: HashMap<usize, PlacedEntry>,
     /// The pins of the entries that have not come back.
     pub(super) failed_pins: HashSet<Cid>,
-    /// The restore that has the claims of an imported list.
-    import: Option<RestoreId>,
-    /// The [`refusal_fingerprint`]s that are not committed yet.
-    refused: Vec<u64>,
+    /// The [`refusal_fingerprint`]s and [`return_fingerprint`]s that are not committed yet.
+    fingerprints: Vec<u64>,
     is_dry_run: bool,
     has_committed: bool,
     report: TreeReport,
@@ -57,7 +56,7 @@ pub(super) struct CommitQueue {
 }
 
 impl CommitQueue {
-    pub(super) fn new(files: Files, rules: &TreeRules, is_brief: bool) -> CommitQueue {
+    pub(super) fn new(files: Files, is_dry_run: bool, is_brief: bool) -> CommitQueue {
         let (batch, items, names, placed, failed_pins, report) = Default::default();
         let max_listed = if is_brief { MAX_LISTED_BRIEFLY } else { MAX_LISTED };
         CommitQueue {
@@ -67,9 +66,8 @@ impl CommitQueue {
             names,
             placed,
             failed_pins,
-            import: rules.import,
-            refused: Vec::new(),
-            is_dry_run: rules.dry_run,
+            fingerprints: Vec::new(),
+            is_dry_run,
             has_committed: false,
             report,
             max_listed,
@@ -103,16 +101,30 @@ impl CommitQueue {
         let Some(cid) = content.inner else { return Ok(None) };
         let hiding = hidden_garbage::hiding_left_out(&self.files.tree, cid)?;
         if hiding.is_some() && !hidden_garbage::contains(&self.files.tree, &cid)? {
-            self.refused.push(refusal_fingerprint(&cid));
+            self.fingerprints.push(refusal_fingerprint(&cid));
         }
         Ok(hiding)
     }
 
-    /// Call this before the refused content is hidden, or the next run could take it for deleted.
-    async fn note_refused(&mut self) -> Result<()> {
-        let refused = std::mem::take(&mut self.refused);
-        let Some(id) = self.import else { return Ok(()) };
-        self.files.hide_run(id, refused).await
+    fn note_return(&mut self, content: &EntryContent) -> Result<()> {
+        let tree = &self.files.tree;
+        let Some(cid) = content.inner else { return Ok(()) };
+        if hidden_garbage::contains(tree, &cid)? && tree.is_only_refused(&cid)? {
+            self.fingerprints.push(return_fingerprint(&cid));
+        }
+        Ok(())
+    }
+
+    /// Call this before refused content is hidden, or the next run could take it for deleted.
+    async fn commit_fingerprints(&mut self) -> Result<()> {
+        let mut fingerprints = std::mem::take(&mut self.fingerprints);
+        if fingerprints.is_empty() || self.is_dry_run {
+            return Ok(());
+        }
+        fingerprints.sort_unstable();
+        // All restores share one set, so any id serves. That restore may end at any time.
+        let Some((id, _)) = self.files.tree.restores()?.pop() else { return Ok(()) };
+        self.files.try_commit(vec![Op::Restore(RestoreStep::Hide(id, fingerprints))]).await.map(drop)
     }
 
     pub(super) fn is_reserved(&self, folder: EntryId, name: &Name) -> bool {
@@ -157,7 +169,7 @@ impl CommitQueue {
     }
 
     pub(super) async fn flush(&mut self) -> Result<()> {
-        self.note_refused().await?;
+        self.commit_fingerprints().await?;
         let (ops, items) = (self.batch.take(), std::mem::take(&mut self.items));
         self.names.clear();
         let (sizes, changes): (Vec<_>, Vec<_>) = items.into_iter().unzip();
@@ -172,12 +184,14 @@ impl CommitQueue {
             _ => Ok(None),
         };
         let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
-        let refused = placed.into_iter().filter(|(index, _)| refusals[*index].is_some());
         let mut hiding = Vec::new();
-        for (_, entry) in refused {
-            hiding.extend(self.leaving_out(entry.content)?);
+        for (index, entry) in placed {
+            match refusals[index] {
+                Some(_) => hiding.extend(self.leaving_out(entry.content)?),
+                None => self.note_return(&entry.content)?,
+            }
         }
-        self.note_refused().await?;
+        self.commit_fingerprints().await?;
         self.files.commit(hiding).await?;
         for (change, refusal) in changes.into_iter().zip(refusals) {
             match (change, refusal) {

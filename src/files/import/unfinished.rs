@@ -175,7 +175,7 @@ impl Files {
         self.hide_run(id, run).await
     }
 
-    pub(super) async fn hide_run(&self, id: RestoreId, mut run: Vec<u64>) -> Result<()> {
+    async fn hide_run(&self, id: RestoreId, mut run: Vec<u64>) -> Result<()> {
         run.sort_unstable();
         for files in run.chunks(MAX_HIDDEN) {
             self.commit(vec![Op::Restore(RestoreStep::Hide(id, files.to_vec()))]).await?;

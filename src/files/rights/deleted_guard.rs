@@ -38,7 +38,15 @@ impl Files {
                 runtime::unblock(move || hidden_garbage::page(&tree, last.as_ref(), MAX_SUSPECTS)).await?;
             let Some(end) = page.last() else { return Ok(visible) };
             last = Some(*end);
-            let hidden = self.without_visible_copy(page.iter().map(|cid| *cid.hash()).collect()).await?;
+            let (files, suspects) = (self.clone(), page.iter().map(|cid| *cid.hash()).collect());
+            let mut hidden = runtime::unblock(move || files.not_in_visible_files(suspects)).await?;
+            // Damage in any plain pin would stop every import.
+            match self.not_in_plain_pins(hidden.clone()).await {
+                Ok(rest) => hidden = rest,
+                Err(error) => {
+                    log::warn!(target: "cluster", "cannot search the pins for deleted private files: {error}")
+                }
+            }
             visible.extend(page.iter().filter(|cid| !hidden.contains(cid.hash())).map(content_fingerprint));
         }
     }

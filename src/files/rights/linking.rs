@@ -263,13 +263,9 @@ impl Files {
         if suspects.is_empty() || self.hides_unpublished {
             return refuse_any(&suspects);
         }
-        refuse_any(&self.without_visible_copy(suspects).await?)
-    }
-
-    pub(super) async fn without_visible_copy(&self, suspects: Suspects) -> Result<Suspects> {
         let files = self.clone();
         let suspects = runtime::unblock(move || files.not_in_visible_files(suspects)).await?;
-        self.not_in_plain_pins(suspects).await
+        refuse_any(&self.not_in_plain_pins(suspects).await?)
     }
 
     #[boxed]
@@ -281,20 +277,21 @@ impl Files {
     }
 
     /// Blocks.
-    fn not_in_visible_files(&self, mut suspects: Suspects) -> Result<Suspects> {
+    pub(super) fn not_in_visible_files(&self, mut suspects: Suspects) -> Result<Suspects> {
         let mut visible = self.tree.walk(ROOT).only(|node| self.principal.sees(node.access()));
         while !suspects.is_empty() {
             let Some((_, node)) = visible.next().transpose()? else { break };
-            node.cid().inspect(|cid| _ = suspects.remove(cid.hash()));
+            node.content_and_preview().for_each(|cid| _ = suspects.remove(cid.hash()));
         }
         let mut removed = self.tree.walk(REMOVED);
         while !suspects.is_empty() {
             let Some((_, node)) = removed.next().transpose()? else { break };
-            let is_wanted = |cid: &Cid| node.keeper.is_some() && suspects.contains(cid.hash());
-            let Some(cid) = node.cid().filter(is_wanted) else { continue };
+            if node.keeper.is_none() || !node.content_and_preview().any(|cid| suspects.contains(cid.hash())) {
+                continue;
+            }
             let Some(path) = self.tree.path_to(node.id)? else { continue };
             if self.principal.sees(self.tree.access(&path)?.as_ref()) {
-                suspects.remove(cid.hash());
+                node.content_and_preview().for_each(|cid| _ = suspects.remove(cid.hash()));
             }
         }
         Ok(suspects)

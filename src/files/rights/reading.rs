@@ -141,7 +141,7 @@ impl Files {
     pub(super) fn is_hidden_garbage(&self, cid: &Cid) -> Result<bool> {
         Ok(!self.is_adopting
             && hidden_garbage::contains(&self.tree, cid)?
-            && !(self.is_restoring && (!self.has_only_list || self.tree.was_refused_by_import(cid)?))
+            && !(self.is_restoring && (!self.has_only_list || self.tree.is_only_refused(cid)?))
             && !self.has_supplied(cid))
     }
 

@@ -130,7 +130,7 @@ fn print_tree(done: &serde_json::Value, has_rejected_lines: bool) -> Outcome {
     if done["unfinished"] == true {
         writeln!(io::stderr(), "{}", here("their content is kept for a week: import the list again by then, or give it up with `pinfold restore --discard`"))?;
         if has_rejected_lines {
-            writeln!(io::stderr(), "that does not hold for the rejected lines, whose content a garbage collection can delete: import them before that")?;
+            writeln!(io::stderr(), "that may not hold for the rejected lines, whose content a garbage collection can delete: import them before that")?;
         }
     }
     if *skipped == 0 {

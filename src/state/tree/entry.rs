@@ -282,6 +282,10 @@ impl Entry {
         self.cid().filter(|_| self.own_pin().is_none() && self.size > 0)
     }
 
+    pub fn content_and_preview(&self) -> impl Iterator<Item = Cid> {
+        self.cid().into_iter().chain(self.preview.map(|preview| preview.0))
+    }
+
     pub fn check(&self) -> Result<()> {
         self.pins().try_for_each(|cid| check_cid(&cid))?;
         self.copies.map_or(Ok(()), ReplicationFactors::check)?;

@@ -120,9 +120,14 @@ pub fn folder_fingerprint(pin: &Cid) -> u64 {
     !content_fingerprint(pin)
 }
 
-/// What an import hides to say that private content is [hidden garbage](super::hidden_garbage) only because it was refused.
+/// What a run hides to say that private content is [hidden garbage](super::hidden_garbage) only because it was refused.
 pub fn refusal_fingerprint(cid: &Cid) -> u64 {
     content_fingerprint(cid) ^ 1
+}
+
+/// What a later run hides to say that this content has got an entry, and so may be deleted from now on.
+pub fn return_fingerprint(cid: &Cid) -> u64 {
+    content_fingerprint(cid) ^ 2
 }
 
 fn bucket_of(fingerprint: u64) -> u16 {
@@ -201,9 +206,9 @@ pub trait RestoreLookup: Lookup {
         is_hidden(self, folder_fingerprint(pin))
     }
 
-    /// See [`refusal_fingerprint`]. Boards before 0.42 do not say.
-    fn was_refused_by_import(&self, cid: &Cid) -> Result<bool> {
-        is_hidden(self, refusal_fingerprint(cid))
+    /// Whether private content was [refused](refusal_fingerprint), and has not come back since. Boards before 0.42 do not say.
+    fn is_only_refused(&self, cid: &Cid) -> Result<bool> {
+        Ok(is_hidden(self, refusal_fingerprint(cid))? && !is_hidden(self, return_fingerprint(cid))?)
     }
 
     /// A [`RestoreStep::NoteShared`] for each id, if the cluster version has it.

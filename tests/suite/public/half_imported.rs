@@ -462,7 +462,7 @@ fn an_admin_on_the_network_repeats_an_import_of_a_common_folder_with_a_refused_p
 #[test]
 #[ignore = "slow: CPU time"]
 fn an_unfinished_import_says_that_it_keeps_nothing_for_a_rejected_line() {
-    const WARNING: &str = "does not hold for the rejected lines";
+    const WARNING: &str = "may not hold for the rejected lines";
     let (source, target) = (home(&json!({})), home(&json!({})));
     let (board, other, backup) = (&source.peers[0], &target.peers[0], source.local("backup", &[]));
     board.add_user("ann", &[]);
@@ -512,8 +512,6 @@ fn an_admin_on_the_network_imports_no_deleted_private_file_whose_pin_is_here() {
         let ann = board.add_user("ann", &[]);
         let folder = board.does(&["add", "-Q", "-r", "--into", place, &cluster.local("trip", &FILES)]);
         let file = board.does(&["ls", "--cid", &format!("{place}/trip/in/z")]);
-        // The command sends the entries only if a line has passed.
-        board.put("note", "milk");
         board.runs(&format!("backup {backup}; mv {place}/trip/in/z ann/z"));
         // The other files have copies, and so may come back.
         board.runs(&format!("add --into ann {0}/a {0}/in/b {0}/in/c", cluster.local("trip", &[])));
@@ -551,6 +549,40 @@ fn an_admin_on_the_network_imports_no_deleted_private_preview_whose_pin_is_here(
     import_as_ann(board, &list);
     assert_eq!(board.read("ann/picture"), "large");
     assert_eq!(board.request("GET", "/files/ann/picture?format=preview").unwrap().0, 404);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_admin_on_the_network_imports_a_deleted_private_preview_that_a_copy_has() {
+    let cluster = home(&json!({}));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    board.put("ann/picture", "large");
+    assert_eq!(Login::default().ask(board, "PUT /previews/ann/picture", "GIF89a").0, 204);
+    board.runs(&format!("cp ann/picture ann/copy; backup {backup}; rm ann/picture; removed --empty"));
+    assert!(import_as_ann(board, &format!("{backup}/pinset-000001.ndjson")).status.success());
+    assert_eq!(board.request("GET", "/files/ann/picture?format=preview").unwrap(), (200, "GIF89a".into()));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_refused_private_file_can_be_imported_over_the_network_until_it_is_deleted() {
+    let (source, target) = (home(&json!({})), home(&json!({})));
+    let (board, other, backup) = (&source.peers[0], &target.peers[0], source.local("backup", &[]));
+    board.add_user("ann", &[]);
+    other.add_user("ann", &[]);
+    let trip = source.local("trip", &FILES);
+    board.runs(&format!("add -r --into ann {trip}; backup {backup}"));
+    other.runs(&format!("quota ann 1B; add -r --no-pin {trip}"));
+    // An unrelated restore keeps the record of what was refused.
+    assert_eq!(send(other.rest(), "POST", "/restore/begin?restore=7", &[], Some(b"{}")).unwrap().status, 200);
+    let import = || import_as_ann(other, &format!("{backup}/pinset-000001.ndjson")).status.success();
+    assert!(!import());
+    other.runs("quota ann 1MB");
+    assert!(import());
+    other.runs("rm ann/trip/in/z; removed --empty");
+    assert!(!import());
+    assert_eq!(other.names("ann/trip/in"), ["b", "c"]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::types::PinMode;
 use pinfold_base::{Error, Result};
 use pinfold_state::tree::transfer::was_replaced;
+use pinfold_state::tree::RestoreLookup as _;
 use pinfold_state::Pin;
 
 impl Importer {
@@ -59,6 +60,10 @@ impl Importer {
         );
         let claimant = self.files.for_import_claims();
         for (line, root, is_claimed) in roots {
+            // Such a line keeps nothing new, and its entries are checked when they come.
+            if is_claimed && self.files.tree.restore_claim(&root)?.is_some() {
+                continue;
+            }
             let author = if is_claimed { &claimant } else { &author };
             let Err(error) = author.check_linked(root, false).await else { continue };
             checked.summary.refuse(line, &error);
