@@ -5,6 +5,7 @@
 //! | `scope` | which pins and entries are wanted |
 //! | `start` | beginning, or continuing an earlier run |
 //! | `hidden` | the content that is hidden meanwhile, or left out |
+//! | `unlisted` | deleted files in the archives, which are hidden too |
 //! | `sending` | pins, with the intact blocks of their archives |
 //! | `stored` | putting those archives together from a folder's blocks |
 //! | `continuing` | the blocks that an earlier run has left |
@@ -30,6 +31,7 @@ pub(crate) mod sending;
 mod start;
 mod stored;
 mod tree;
+mod unlisted;
 
 pub use list_claims::ListClaims;
 
@@ -314,6 +316,7 @@ impl BackupVisitor for Restorer<'_> {
         }
         self.scope.read(saved, self.permission.restores_links())?;
         self.start(Some(saved))?;
+        self.hide_private(saved)?;
         self.sender.options.switch("plain", self.scope.has_claims || saved.manifest.is_some());
         let (marks, requests) = (self.permission.restores_marks(), has_requests(saved));
         self.rules = RestoreRules { provisional: false, marks, requests, ..self.rules };

@@ -76,18 +76,26 @@ impl SavedFiles {
         }
     }
 
-    /// Also hides the private content that was `deleted` for good before the backup.
-    pub fn hide(mut self, client: &Client, id: RestoreId, deleted: &[StoredCid]) -> Outcome {
+    /// Whether the last record was.
+    pub fn is_in_restricted_folder(&self) -> bool {
+        self.open_folder.is_none()
+    }
+
+    pub fn hide(mut self, client: &Client, id: RestoreId) -> Outcome {
         // A file that was deleted from a common folder may have a private copy, which may not come back.
         if self.lines.iter().any(|line| line.open_folder.is_none()) {
             self.open_folder = None;
             std::mem::take(&mut self.unpruned).into_iter().for_each(|pin| self.add_fingerprint(pin));
         }
-        let deleted = deleted
-            .chunks(CIDS_PER_LINE)
-            .map(|cids| SavedFingerprints { deleted: cids.to_vec(), ..SavedFingerprints::default() });
-        send(client, id, self.lines.into_iter().chain(deleted).map(Ok))
+        send(client, id, self.lines.into_iter().map(Ok))
     }
+}
+
+/// Hides private content that was deleted for good before the backup.
+pub fn name_deleted(client: &Client, id: RestoreId, deleted: &[StoredCid]) -> Outcome {
+    let line =
+        |cids: &[StoredCid]| Ok(SavedFingerprints { deleted: cids.to_vec(), ..SavedFingerprints::default() });
+    send(client, id, deleted.chunks(CIDS_PER_LINE).map(line))
 }
 
 /// Names the `entries` of added folders whose content the cluster has got, although they do not come back.

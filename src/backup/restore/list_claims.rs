@@ -49,7 +49,7 @@ impl ListClaims {
             has_begun |= matches!(line, RestoreStart::Cluster { has_claims: true, .. })
         })?;
         if has_begun {
-            files.hide(client, restore, &[])?;
+            files.hide(client, restore)?;
         }
         Ok(has_begun.then_some(ListClaims { restore, needed }))
     }

@@ -32,6 +32,8 @@ pub struct RestoreScope {
     parts: HashMap<u64, Vec<Cid>>,
     /// The folder pins that also keep unwanted files outside Removed, and that no wanted entry needs whole.
     left_out: HashSet<u64>,
+    /// The folder pins that keep private files, and may have deleted ones.
+    unpruned: HashSet<Cid>,
     /// How many plain pins have expired.
     pub expired: u64,
     /// Whether any name has older versions.
@@ -200,6 +202,8 @@ impl RestoreScope {
             self.homes.extend(owner.map(|owner| (owner, entry.created)));
             // An entry that is not wanted may share its pin with one that is.
             self.files.add(&located);
+            let is_unpruned = located.record.beside_deleted && self.files.is_in_restricted_folder();
+            self.unpruned.extend(entry.keeper.filter(|_| is_unpruned).map(|pin| pin.0));
             if self.role(&located) != Relevance::Wanted {
                 let is_part = entry.is_bundled() && !entry.is_folder() && !located.is_removed;
                 self.left_out.extend(entry.keeper.filter(|_| is_part).map(|pin| key(&pin.0)));
@@ -273,6 +277,11 @@ impl RestoreScope {
 
     pub fn leaves_out_any_files(&self) -> bool {
         !self.left_out.is_empty()
+    }
+
+    /// The folder pins with private files that are wanted whole, and may have deleted files.
+    pub fn unpruned_private(&self) -> Vec<Cid> {
+        self.unpruned.iter().copied().filter(|pin| self.wants(pin) && self.parts(pin).is_none()).collect()
     }
 
     /// The wanted files of a pin; `None` if the whole pin is wanted.

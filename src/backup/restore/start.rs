@@ -1,5 +1,6 @@
 //! Tells the cluster that a restore begins, so that it gets claims of its own.
 
+use super::hidden::name_deleted;
 use super::{RestoreOptions, Restorer};
 use crate::list::fingerprint;
 use crate::reading::SavedBackup;
@@ -93,12 +94,18 @@ impl Restorer<'_> {
                 (self.rules.restore, self.permission.is_own) = (has_claims.then_some(id), is_own)
             }
             RestoreStart::Stored(cid) => self.findings.add_whole(&cid.0),
-        })?;
+        })
+    }
+
+    /// Call this when the list has been read. A stream whose first manifest is damaged has sent its content by then.
+    pub(super) fn hide_private(&mut self, saved: &SavedBackup) -> Outcome {
         let files = std::mem::take(&mut self.scope.files);
-        if self.rules.restore.is_some() && !self.options.dry_run {
-            let manifest = saved.and_then(|saved| saved.manifest.as_ref());
-            files.hide(client, id, manifest.map_or(&[], |manifest| &manifest.snapshot.deleted))?;
-        }
-        Ok(())
+        let Some(id) = self.rules.restore.filter(|_| !self.options.dry_run) else { return Ok(()) };
+        files.hide(self.client, id)?;
+        name_deleted(
+            self.client,
+            id,
+            saved.manifest.as_ref().map_or(&[], |manifest| &manifest.snapshot.deleted),
+        )
     }
 }

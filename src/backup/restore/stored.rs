@@ -1,6 +1,6 @@
 //! Restores pins from the archives that a folder's backups share, reading only the blocks that they need.
 
-use super::Restorer;
+use super::{hidden, unlisted, Restorer};
 use crate::archives::store::{ArchiveStore, DagWalk};
 use crate::archives::survey::{next_batch, BundledEntries};
 use crate::checked::CarEncoder;
@@ -40,8 +40,7 @@ struct PinArchive<'a> {
 
 impl PinArchive<'_> {
     fn read_first(&mut self, cid: &Cid) -> Result<Option<Block>> {
-        let block =
-            self.store.index.find(&cid.to_bytes())?.map_or(Ok(None), |block| self.store.read(block))?;
+        let block = self.store.get(cid)?;
         self.first = block.as_ref().map(|block| block.cid.to_bytes());
         Ok(block)
     }
@@ -110,7 +109,7 @@ impl Restorer<'_> {
             if pin.mode != PinMode::Recursive || self.scope.is_for_files(&pin.cid) {
                 continue;
             }
-            let root = store.index.find(&pin.cid.to_bytes())?.map_or(Ok(None), |block| store.read(block))?;
+            let root = store.get(&pin.cid)?;
             self.scope.root_sizes.extend(
                 root.and_then(|root| pinfold_ipfs::unixfs::size(&root.cid, &root.data).ok())
                     .map(|size| (super::key(&pin.cid), size)),
@@ -120,6 +119,13 @@ impl Restorer<'_> {
     }
 
     pub(super) fn send_stored(&mut self, list: &PinList, store: &ArchiveStore) -> Outcome {
+        if let Some(id) = self.rules.restore {
+            hidden::name_deleted(
+                self.client,
+                id,
+                &unlisted::find(list, store, self.scope.unpruned_private())?,
+            )?;
+        }
         let entries = LazyCell::new(|| BundledEntries::of(&list.file, |_| true));
         let mut listed = pins(&list.file);
         while let Some(batch) =

@@ -51,7 +51,7 @@ const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
 const MANY_DELETED: &str =
     "which of many files that were deleted for good were private: after a restore, users who \
-    know their CIDs could read them, so back up again after `pinfold ipfs gc`";
+    know their CIDs could read them; end the share links that keep them and any unfinished restore, run `pinfold ipfs gc`, and back up again";
 
 impl BackupService {
     /// The lines of a backup with what the caller may see: a [`BackupHeader`], the pin list, and

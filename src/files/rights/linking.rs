@@ -4,7 +4,6 @@
 //! This file judges the links of identity CIDs, archives and new pins. [`super::block_guard`] judges uploaded blocks.
 
 use crate::Files;
-use bytes::Bytes;
 use cid::{Cid, Hash};
 use futures::TryStreamExt as _;
 use pinfold_base::runtime::boxed;
@@ -12,9 +11,8 @@ use pinfold_base::spill::FingerprintSet;
 use pinfold_base::types::PinMode;
 use pinfold_base::{runtime, Error, Kind, Result};
 use pinfold_ipfs::car::stored_links;
-use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
-use pinfold_ipfs::unixfs::node::{DataType, PbNode, UnixFs};
-use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
+use pinfold_ipfs::unixfs::hash::inline_content;
+use pinfold_ipfs::unixfs::{file_size, links_of, may_link, BlockGetter};
 use pinfold_state::tree::{deleted_files, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -78,7 +76,7 @@ impl<'b> EntryWalk<'b> {
             };
             let links = links_of(&cid, &block).unwrap_or_default();
             // A file of one chunk is only another name for that chunk.
-            return Ok(Some(if links.len() > 1 && is_file(&cid, &block) {
+            return Ok(Some(if links.len() > 1 && file_size(&cid, &block).is_some() {
                 Vec::new()
             } else {
                 stored_links(links)
@@ -86,11 +84,6 @@ impl<'b> EntryWalk<'b> {
         }
         Ok(None)
     }
-}
-
-fn is_file(cid: &Cid, block: &Bytes) -> bool {
-    let kind = || Some(UnixFs::decode(&PbNode::decode(block).ok()?.data?).ok()?.kind);
-    cid.codec() == DAG_PB && matches!(kind(), Some(DataType::File | DataType::Raw))
 }
 
 impl Files {

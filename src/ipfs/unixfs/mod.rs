@@ -52,7 +52,7 @@ pub use directory::{build_directory, DirectoryBuilder};
 pub use entries::{check_name, Entries};
 pub use import::{build_symlink, FileImporter};
 pub use links::{is_bare_data, links_in_any_codec, links_of, may_link, LINKING};
-pub use node::{size, Attributes};
+pub use node::{file_size, size, Attributes};
 pub use options::{ImportOptions, ImportSettings, Layout, Sharding};
 pub use prune::{absent, prune, NeededCids, PrunedFolder};
 pub use read::{child, describe, links, ls, ls_each, resolve, Listing, Node, UnreadEntry};

@@ -4,7 +4,7 @@
 //! because a CID is a hash of exactly these bytes. Decoding takes both field orders that exist in the wild,
 //! refuses everything that the format forbids, and never keeps more than the block it was given.
 
-use super::hash::{cid_len, varint_len, DAG_PB};
+use super::hash::{cid_len, varint_len, DAG_PB, RAW};
 use super::proto::{put_bytes, put_bytes_head, put_fixed, put_number, FieldReader, FieldValue};
 use bstr::BString;
 use bytes::Bytes;
@@ -193,6 +193,19 @@ pub fn size(cid: &Cid, block: &Bytes) -> Result<u64> {
     let node = PbNode::decode(block)?;
     let content = node.data.as_ref().and_then(|data| UnixFs::decode(data).ok()?.file_size);
     Ok(content.unwrap_or_else(|| node.cumulative_size(block)))
+}
+
+/// The bytes of the file that begins with a block. `None` for anything else, such as a folder.
+pub fn file_size(cid: &Cid, block: &Bytes) -> Option<u64> {
+    match cid.codec() {
+        RAW => Some(block.len() as u64),
+        DAG_PB => {
+            let node = UnixFs::decode(&PbNode::decode(block).ok()?.data?).ok()?;
+            let size = node.file_size.unwrap_or(node.data.map_or(0, |data| data.len() as u64));
+            matches!(node.kind, DataType::File | DataType::Raw).then_some(size)
+        }
+        _ => None,
+    }
 }
 
 impl UnixFs {

@@ -80,12 +80,14 @@ fn content_below(nodes: impl Iterator<Item = Result<(String, Node)>>) -> impl It
 }
 
 /// The hidden content that a pin may still have, as raw CIDs, some of them repeatedly: what share links keep, what waits
-/// to be purged, and the whole list while a folder's pin is not pruned. Blocks.
+/// to be purged, and the whole list while a folder's pin is not pruned, or is kept whole for what has moved out. Blocks.
 pub fn in_pins(tree: &Tree) -> impl Iterator<Item = Result<Cid>> + '_ {
     let linked = content_below(tree.walk(LINKED));
     let linked = linked.filter(|cid| cid.as_ref().map_or(true, |cid| contains(tree, cid) != Ok(false)));
     let is_restricted = |node: &Node| node.folder != DISCARDED || awaits_purge(tree, node.id) != Ok(false);
-    let listed = deleted_files::may_be_in_any_pin(tree).then(|| all(tree));
+    let has_remnant =
+        || tree.list(REMOVED).any(|found| found.map_or(true, |(_, item)| item.terms.remnant.is_some()));
+    let listed = (deleted_files::may_be_in_any_pin(tree) || has_remnant()).then(|| all(tree));
     linked.chain(content_below(tree.walk(DISCARDED).only(is_restricted))).chain(listed.into_iter().flatten())
 }
 

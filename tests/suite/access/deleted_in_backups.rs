@@ -5,6 +5,7 @@ use super::linking::hide_file;
 use crate::public::restoring::restore_up_to;
 use crate::support::cluster::{ok, Cluster, Peer};
 use crate::support::logins::{opened, Login};
+use serde_json::Value;
 
 const FILES: [(&str, &str); 2] = [("letter", "hi"), ("sub/will", "all that I have goes to my cat")];
 
@@ -90,7 +91,7 @@ fn a_file_that_was_deleted_from_a_common_folder_stays_as_private_as_its_copy() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_file_that_only_a_share_link_keeps_stays_hidden() {
-    let (source, target) = (opened(), opened());
+    let source = opened();
     let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
     hide_file(peer);
     peer.runs(&format!("add -r --into own {}; share own/papers", source.local("papers", &FILES)));
@@ -99,7 +100,49 @@ fn a_file_that_only_a_share_link_keeps_stays_hidden() {
     peer.runs("rm own/papers; removed --empty");
     peer.wait_rounds("tree-update", 3);
     peer.does(&["backup", "--content", &backup]);
+    let mut stream = peer.ctl(&["backup", "--content", "-"]).stdout;
+    // The first byte of the first manifest. The second one comes after the content.
+    stream[512] = b'?';
+    for is_stream in [false, true] {
+        let target = opened();
+        let peer = &target.peers[0];
+        ok(if is_stream { peer.fed(&["restore", "-"], &stream) } else { peer.ctl(&["restore", &backup]) });
+        assert_eq!(read(peer, &peer.add_user("ann", &[]), &will), 403, "{is_stream}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_that_was_moved_to_a_private_folder_and_deleted_there_stays_hidden() {
+    let (source, target) = (opened(), opened());
+    let peer = &source.peers[0];
+    hide_file(peer);
+    peer.does(&["add", "-r", &source.local("papers", &FILES)]);
+    let will = peer.does(&["ls", "--cid", "papers/sub/will"]);
+    peer.runs("mv papers/sub/will own; rm own/will; removed --forget own/will");
+    peer.wait_rounds("tree-update", 3);
+    let stream = peer.ctl(&["backup", "--content", "-"]).stdout;
     let peer = &target.peers[0];
-    peer.does(&["restore", &backup]);
-    assert_eq!(read(peer, &peer.add_user("ann", &[]), &will), 403);
+    ok(peer.fed(&["restore", "--only", "papers/letter", "-"], &stream));
+    assert_eq!(read(peer, &peer.add_user("boss", &[]), &will), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_that_the_manifest_does_not_name_is_found_in_the_folder() {
+    let (source, will) = with_unpruned_folder("own");
+    let (peer, backup) = (&source.peers[0], source.local("later", &[]));
+    peer.runs(&format!("rm own/papers/sub/will; removed --empty; backup --content {backup}"));
+    // As in a backup over the network, or of an older release.
+    let path = format!("{backup}/manifest-000001.json");
+    let mut manifest: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    assert!(manifest.as_object_mut().unwrap().remove("deleted").is_some());
+    std::fs::write(&path, manifest.to_string()).unwrap();
+    let target = with_split_batches();
+    let peer = &target.peers[0];
+    let admin = peer.add_user("boss", &[]);
+    restore_up_to(peer, &backup, "own");
+    assert_eq!(read(peer, &admin, &will), 403);
+    peer.runs(&format!("restore --no-accounts {backup}"));
+    assert_eq!((read(peer, &admin, &will), peer.read("own/papers/letter")), (403, "hi".into()));
 }

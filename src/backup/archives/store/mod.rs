@@ -258,6 +258,11 @@ impl ArchiveStore {
         Ok(None)
     }
 
+    /// The same by its CID.
+    pub fn get(&self, cid: &Cid) -> Result<Option<Block>> {
+        self.index.find(&cid.to_bytes())?.map_or(Ok(None), |block| self.read(block))
+    }
+
     /// As [`ArchiveStore::read`], for a caller that is likely to want the following blocks too. Large ones are
     /// hashed together.
     pub fn read_in_order(&self, block: BlockId) -> Result<Option<Block>> {
