@@ -76,7 +76,7 @@ impl SavedFiles {
         }
     }
 
-    /// Whether the last record was.
+    /// Whether the record that was added last is restricted.
     pub fn is_in_restricted_folder(&self) -> bool {
         self.open_folder.is_none()
     }

@@ -262,11 +262,9 @@ impl Files {
             return Ok(());
         }
         let mut entries = Vec::new();
-        let may_be_private = |node: &Node| {
-            node.folder != DISCARDED || hidden_garbage::awaits_purge(&self.tree, node.id) != Ok(false)
-        };
         for (folder, ..) in &folders {
-            for found in self.tree.walk(*folder).only(may_be_private) {
+            for found in self.tree.walk(*folder).only(|node| hidden_garbage::may_be_private(&self.tree, node))
+            {
                 let (_, node) = found?;
                 let cid = node.inner_content();
                 entries.extend(cid.map(|cid| (index.hasher.hash_one(cid.hash().digest()), node.id)));

@@ -45,6 +45,11 @@ pub fn awaits_purge(state: &impl Lookup, top: EntryId) -> Result<bool> {
     Ok(state.row(&discard_key(top))?.is_some())
 }
 
+/// False for an entry that was discarded from a common folder. A walk that skips it skips all that is below it too.
+pub fn may_be_private(state: &impl Lookup, node: &Node) -> bool {
+    node.folder != DISCARDED || awaits_purge(state, node.id) != Ok(false)
+}
+
 pub fn any_awaits_purge(state: &impl Lookup) -> Result<bool> {
     Ok(!state.rows(rows::RESTRICTED_DISCARD, b"", 1)?.is_empty())
 }
@@ -84,11 +89,11 @@ fn content_below(nodes: impl Iterator<Item = Result<(String, Node)>>) -> impl It
 pub fn in_pins(tree: &Tree) -> impl Iterator<Item = Result<Cid>> + '_ {
     let linked = content_below(tree.walk(LINKED));
     let linked = linked.filter(|cid| cid.as_ref().map_or(true, |cid| contains(tree, cid) != Ok(false)));
-    let is_restricted = |node: &Node| node.folder != DISCARDED || awaits_purge(tree, node.id) != Ok(false);
+    let discarded = content_below(tree.walk(DISCARDED).only(|node| may_be_private(tree, node)));
     let has_remnant =
         || tree.list(REMOVED).any(|found| found.map_or(true, |(_, item)| item.terms.remnant.is_some()));
     let listed = (deleted_files::may_be_in_any_pin(tree) || has_remnant()).then(|| all(tree));
-    linked.chain(content_below(tree.walk(DISCARDED).only(is_restricted))).chain(listed.into_iter().flatten())
+    linked.chain(discarded).chain(listed.into_iter().flatten())
 }
 
 impl TreeEditor<'_> {

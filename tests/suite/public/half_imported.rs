@@ -5,11 +5,13 @@ use super::gateway::home;
 use super::half_restored::{without_last_file, FILES};
 use super::restoring::{catch_up, status};
 use crate::support::clock::Clock;
-use crate::support::cluster::{Cluster, Peer};
+use crate::support::cluster::{ok, Cluster, Peer};
+use crate::support::damage::overwrite;
 use crate::support::files::becomes;
 use crate::support::http::send;
 use crate::support::logins::{Login, PASSWORD};
 use serde_json::{json, Value};
+use std::path::Path;
 
 pub(super) struct Listed {
     pub cluster: Cluster,
@@ -562,6 +564,25 @@ fn an_admin_on_the_network_imports_a_deleted_private_preview_that_a_copy_has() {
     board.runs(&format!("cp ann/picture ann/copy; backup {backup}; rm ann/picture; removed --empty"));
     assert!(import_as_ann(board, &format!("{backup}/pinset-000001.ndjson")).status.success());
     assert_eq!(board.request("GET", "/files/ann/picture?format=preview").unwrap(), (200, "GIF89a".into()));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_damaged_plain_pin_does_not_stop_an_import_over_the_network() {
+    const NAME: &str = "a-name-that-only-the-block-of-its-folder-has";
+    let cluster = home(&json!({}));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    board.put("ann/letter", "dear bank");
+    board.runs(&format!("cp ann/letter ann/copy; backup {backup}"));
+    // No file has this content any more, so the import looks for it in the plain pins.
+    board.put("ann/diary", "dear diary");
+    board.runs("rm ann/letter ann/diary; removed --empty");
+    let site = board.does(&["add", "-Qr", "--no-pin", &cluster.local("site", &[(NAME, "a script")])]);
+    board.does(&["pin", "add", "--wait", &site]);
+    overwrite(&Path::new(board.path()).join("ipfs"), NAME.as_bytes());
+    ok(import_as_ann(board, &format!("{backup}/pinset-000001.ndjson")));
+    assert_eq!(board.read("ann/letter"), "dear bank");
 }
 
 #[test]
