@@ -35,6 +35,8 @@ pub struct ListedContent {
     pub successor: Option<StoredCid>,
     /// Whether the pin is an older version of a name.
     pub is_version: bool,
+    /// Whether nothing but share links keeps the pin.
+    pub is_only_linked: bool,
     /// The line number, starting at 1.
     pub number: u64,
     offset: u64,
@@ -64,6 +66,8 @@ impl ListedContent {
             max_depth: Option<i32>,
             #[serde(default)]
             only_requested: bool,
+            #[serde(default)]
+            only_linked: bool,
             expire_at: Option<Timestamp>,
             timestamp: Option<Timestamp>,
             requests: Option<Vec<Request>>,
@@ -85,6 +89,7 @@ impl ListedContent {
             has_requests: !requests.is_empty(),
             successor: line.replaced_by.and_then(|cid| cid.parse().ok()).map(StoredCid),
             is_version: requests.iter().any(|request| request.replaced.is_some_and(|at| !at.is_zero())),
+            is_only_linked: line.only_linked,
             number,
             offset,
             has_tree: line.tree.is_some(),

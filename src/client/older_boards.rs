@@ -31,6 +31,8 @@ pub const KUBO_IMPORT: Release = (0, 26);
 pub const PRIVATE_PATHS: Release = (0, 31);
 /// `pin import` with the claims of a restore.
 pub const LIST_CLAIMS: Release = (0, 38);
+/// Restores that hide the deleted private files of a backup.
+pub const DELETED_FILES: Release = (0, 42);
 
 /// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
 /// never count as older.

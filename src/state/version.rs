@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 34;
+pub const SPOKEN: u16 = 35;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -147,9 +147,12 @@ pub const MARKS_IN_USE: u16 = 33;
 /// From this version on, the preview that a restricted file loses stays hidden until it is collected.
 pub const HIDDEN_PREVIEWS: u16 = 34;
 
+/// From this version on, deleting private content for good also deletes the record that a restore has refused it.
+pub const ENDING_REFUSALS: u16 = 35;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 34] = [
+const RELEASES: [((u64, u64), u16); 35] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -184,6 +187,7 @@ const RELEASES: [((u64, u64), u16); 34] = [
     ((0, 37), REQUESTED_DEPTH),
     ((0, 38), MARKS_IN_USE),
     ((0, 41), HIDDEN_PREVIEWS),
+    ((0, 42), ENDING_REFUSALS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -353,9 +357,9 @@ mod tests {
             ("0.41.0", 34),
             ("0.41.1", 34),
             ("0.41.2", 34),
-            ("0.42.0", 34),
-            ("0.99.0+git", 34),
-            ("7.0.0", 34),
+            ("0.42.0", 35),
+            ("0.99.0+git", 35),
+            ("7.0.0", 35),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

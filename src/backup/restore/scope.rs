@@ -32,7 +32,7 @@ pub struct RestoreScope {
     parts: HashMap<u64, Vec<Cid>>,
     /// The folder pins that also keep unwanted files outside Removed, and that no wanted entry needs whole.
     left_out: HashSet<u64>,
-    /// The folder pins that keep private files, and may have deleted ones.
+    /// The folder pins that may have private files without an entry.
     unpruned: HashSet<Cid>,
     /// How many plain pins have expired.
     pub expired: u64,
@@ -174,7 +174,9 @@ impl RestoreScope {
             self.has_versions |= pin.is_version && self.only.is_none();
             self.expired += u64::from(has_expired);
             self.has_plain_pins |= self.only.is_none() && !self.needed.contains(&key);
-            if has_expired || self.only.is_some() {
+            if pin.is_only_linked && saved.entries.is_none() {
+                self.unwanted.insert(key);
+            } else if has_expired || self.only.is_some() {
                 let is_wanted = self.needed.contains(&key) || has_expired && pin.has_requests;
                 self.unwanted.extend((!is_wanted).then_some(key));
                 self.dropped
@@ -193,6 +195,9 @@ impl RestoreScope {
 
     fn read_tree(&mut self, saved: &SavedBackup) -> Result<()> {
         let (mut needed_whole, mut is_found) = (HashSet::new(), false);
+        // Such a backup lacks the entries that were not back yet, so a pin may have private files although it lists none.
+        let is_during_restore =
+            saved.manifest.as_ref().is_some_and(|manifest| manifest.snapshot.is_during_restore());
         for located in saved.tree().into_iter().flat_map(records) {
             let located = located?;
             let entry = &located.record.entry;
@@ -202,7 +207,8 @@ impl RestoreScope {
             self.homes.extend(owner.map(|owner| (owner, entry.created)));
             // An entry that is not wanted may share its pin with one that is.
             self.files.add(&located);
-            let is_unpruned = located.record.beside_deleted && self.files.is_in_restricted_folder();
+            let is_unpruned =
+                located.record.beside_deleted && (is_during_restore || self.files.is_in_restricted_folder());
             self.unpruned.extend(entry.keeper.filter(|_| is_unpruned).map(|pin| pin.0));
             if self.role(&located) != Relevance::Wanted {
                 let is_part = entry.is_bundled() && !entry.is_folder() && !located.is_removed;
@@ -279,7 +285,7 @@ impl RestoreScope {
         !self.left_out.is_empty()
     }
 
-    /// The folder pins with private files that are wanted whole, and may have deleted files.
+    /// The folder pins that are wanted whole, and may have private files without an entry.
     pub fn unpruned_private(&self) -> Vec<Cid> {
         self.unpruned.iter().copied().filter(|pin| self.wants(pin) && self.parts(pin).is_none()).collect()
     }

@@ -7,8 +7,8 @@ use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_state::tree::{
-    hidden_garbage, refusal_fingerprint, return_fingerprint, Entry, EntryId, Lookup as _, Op, OpBatch,
-    RestoreLookup as _, RestoreStep,
+    hidden_garbage, refusal_fingerprint, Entry, EntryId, Lookup as _, Op, OpBatch, RestoreLookup as _,
+    RestoreStep,
 };
 use std::collections::{HashMap, HashSet};
 
@@ -45,7 +45,7 @@ pub(super) struct CommitQueue {
     placed: HashMap<usize, PlacedEntry>,
     /// The pins of the entries that have not come back.
     pub(super) failed_pins: HashSet<Cid>,
-    /// The [`refusal_fingerprint`]s and [`return_fingerprint`]s that are not committed yet.
+    /// The [`refusal_fingerprint`]s that are not committed yet.
     fingerprints: Vec<u64>,
     is_dry_run: bool,
     has_committed: bool,
@@ -104,15 +104,6 @@ impl CommitQueue {
             self.fingerprints.push(refusal_fingerprint(&cid));
         }
         Ok(hiding)
-    }
-
-    fn note_return(&mut self, content: &EntryContent) -> Result<()> {
-        let tree = &self.files.tree;
-        let Some(cid) = content.inner else { return Ok(()) };
-        if hidden_garbage::contains(tree, &cid)? && tree.is_only_refused(&cid)? {
-            self.fingerprints.push(return_fingerprint(&cid));
-        }
-        Ok(())
     }
 
     /// Call this before refused content is hidden, or the next run could take it for deleted.
@@ -184,12 +175,10 @@ impl CommitQueue {
             _ => Ok(None),
         };
         let refusals = self.files.commit_each_or(ops, sizes, &noting_gap).await?;
+        let refused = placed.into_iter().filter(|(index, _)| refusals[*index].is_some());
         let mut hiding = Vec::new();
-        for (index, entry) in placed {
-            match refusals[index] {
-                Some(_) => hiding.extend(self.leaving_out(entry.content)?),
-                None => self.note_return(&entry.content)?,
-            }
+        for (_, entry) in refused {
+            hiding.extend(self.leaving_out(entry.content)?);
         }
         self.commit_fingerprints().await?;
         self.files.commit(hiding).await?;

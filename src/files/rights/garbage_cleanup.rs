@@ -43,13 +43,14 @@ impl Files {
             }
             last = page.last().copied();
             self.forget_pinned(&page).await?;
+            let was_restoring = !self.tree.restores()?.is_empty();
             let answers = placement.ask_for_blocks(&page).await.into_iter().collect::<Result<Vec<_>>>()?;
             // A board that is off may still have the blocks.
             if answers.len() < local.holder_ids().len() {
                 return Ok(());
             }
-            // A restore or an import lists hashes before it sends their blocks.
-            if !self.tree.restores()?.is_empty() {
+            // A restore or an import lists hashes before it sends their blocks, and may end while the boards answer.
+            if was_restoring || !self.tree.restores()?.is_empty() {
                 continue;
             }
             let is_gone = |n: &usize| answers.iter().all(|has| has.get(*n) == Some(&false));

@@ -5,8 +5,8 @@
 
 use super::apply::TreeEditor;
 use super::{
-    deleted_files, is_common, rows, EntryId, Lookup, Node, NodePath, Op, RestoreLookup, StoredCid, Tree,
-    DISCARDED, LINKED, REMOVED, ROOT,
+    deleted_files, is_common, rows, EntryId, EntryKind, Lookup, Node, NodePath, Op, RestoreLookup, StoredCid,
+    Tree, DISCARDED, LINKED, REMOVED, ROOT,
 };
 use crate::codec::check_cid;
 use crate::version;
@@ -84,21 +84,47 @@ fn content_below(nodes: impl Iterator<Item = Result<(String, Node)>>) -> impl It
     })
 }
 
-/// The hidden content that a pin may still have, as raw CIDs, some of them repeatedly: what share links keep, what waits
-/// to be purged, and the whole list while a folder's pin is not pruned, or is kept whole for what has moved out. Blocks.
+/// Whether a pin may have files without an entry: a folder's pin that is not pruned, or is kept whole for what has moved
+/// out or for a link to its CID. True if that cannot be read.
+fn may_keep_unlisted(tree: &Tree) -> bool {
+    let has = |area, wanted: fn(&Node) -> bool| {
+        tree.list(area).any(|found| found.map_or(true, |(_, node)| wanted(&node)))
+    };
+    deleted_files::may_be_in_any_pin(tree)
+        || has(LINKED, |link| matches!(link.body, EntryKind::Pinned { .. }))
+        || has(REMOVED, |item| item.terms.remnant.is_some())
+}
+
+/// The restricted items of Removed that were unpinned, with their entries. An export has none of them.
+fn unpinned(tree: &Tree) -> impl Iterator<Item = Result<(String, Node)>> + '_ {
+    tree.walk(REMOVED).only(|node| {
+        node.origin.as_ref().is_none_or(|origin| {
+            node.terms.claim.is_unpinned()
+                && !tree.access_at(origin).is_ok_and(|access| is_common(access.as_ref()))
+        })
+    })
+}
+
+/// The private content that a pin may still have but an export does not list, as raw CIDs, some of them repeatedly. Blocks.
 pub fn in_pins(tree: &Tree) -> impl Iterator<Item = Result<Cid>> + '_ {
     let linked = content_below(tree.walk(LINKED));
     let linked = linked.filter(|cid| cid.as_ref().map_or(true, |cid| contains(tree, cid) != Ok(false)));
     let discarded = content_below(tree.walk(DISCARDED).only(|node| may_be_private(tree, node)));
-    let has_remnant =
-        || tree.list(REMOVED).any(|found| found.map_or(true, |(_, item)| item.terms.remnant.is_some()));
-    let listed = (deleted_files::may_be_in_any_pin(tree) || has_remnant()).then(|| all(tree));
-    linked.chain(discarded).chain(listed.into_iter().flatten())
+    let keeps_unlisted = may_keep_unlisted(tree);
+    let unpinned =
+        (keeps_unlisted || tree.is_empty(LINKED) != Ok(true)).then(|| content_below(unpinned(tree)));
+    let listed = keeps_unlisted.then(|| all(tree));
+    linked.chain(discarded).chain(unpinned.into_iter().flatten()).chain(listed.into_iter().flatten())
 }
 
 impl TreeEditor<'_> {
     pub(super) fn set_hidden_garbage(&mut self, cid: &Cid, is_hidden: bool) -> Result<()> {
         self.txn.replace(key(cid), is_hidden.then(Vec::new))
+    }
+
+    fn hide_deleted(&mut self, cid: &Cid) -> Result<()> {
+        self.set_hidden_garbage(cid, true)?;
+        self.end_refusal(cid)
     }
 
     /// The content of a remnant lives on in the entry that has moved.
@@ -122,7 +148,7 @@ impl TreeEditor<'_> {
 
     fn hide_preview(&mut self, preview: Option<StoredCid>) -> Result<()> {
         match preview.filter(|cid| check_cid(&cid.0).is_ok()) {
-            Some(cid) if self.txn.speaks(version::HIDDEN_PREVIEWS)? => self.set_hidden_garbage(&cid.0, true),
+            Some(cid) if self.txn.speaks(version::HIDDEN_PREVIEWS)? => self.hide_deleted(&cid.0),
             _ => Ok(()),
         }
     }
@@ -143,7 +169,7 @@ impl TreeEditor<'_> {
         }
         // Empty files and folders are never private.
         if let Some(cid) = path.node.cid().filter(|cid| path.node.size > 0 && check_cid(cid).is_ok()) {
-            self.set_hidden_garbage(&cid, true)?;
+            self.hide_deleted(&cid)?;
         }
         self.hide_preview(path.node.preview)?;
         if top.id == path.node.id {

@@ -106,8 +106,8 @@ pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
 pub use readers::{is_common, narrowed, opens_wider, returning_access};
 pub use restore::{
-    content_fingerprint, folder_fingerprint, refusal_fingerprint, return_fingerprint, PlannedClaim,
-    RestoreClaim, RestoreId, RestoreLookup, RestoreStep, UnfinishedRestore, FIRST_IMPORT_ID, MAX_HIDDEN,
+    content_fingerprint, folder_fingerprint, refusal_fingerprint, PlannedClaim, RestoreClaim, RestoreId,
+    RestoreLookup, RestoreStep, UnfinishedRestore, FIRST_IMPORT_ID, MAX_HIDDEN,
 };
 pub use retention::{Remnant, Retention};
 pub use rows::LeaderNote;

@@ -125,11 +125,6 @@ pub fn refusal_fingerprint(cid: &Cid) -> u64 {
     content_fingerprint(cid) ^ 1
 }
 
-/// What a later run hides to say that this content has got an entry, and so may be deleted from now on.
-pub fn return_fingerprint(cid: &Cid) -> u64 {
-    content_fingerprint(cid) ^ 2
-}
-
 fn bucket_of(fingerprint: u64) -> u16 {
     (fingerprint >> (u64::BITS - BUCKETS.ilog2())) as u16
 }
@@ -206,9 +201,9 @@ pub trait RestoreLookup: Lookup {
         is_hidden(self, folder_fingerprint(pin))
     }
 
-    /// Whether private content was [refused](refusal_fingerprint), and has not come back since. Boards before 0.42 do not say.
+    /// Whether private content was [refused](refusal_fingerprint), and has not been deleted for good since. Boards before 0.42 do not say.
     fn is_only_refused(&self, cid: &Cid) -> Result<bool> {
-        Ok(is_hidden(self, refusal_fingerprint(cid))? && !is_hidden(self, return_fingerprint(cid))?)
+        is_hidden(self, refusal_fingerprint(cid))
     }
 
     /// A [`RestoreStep::NoteShared`] for each id, if the cluster version has it.
@@ -313,6 +308,19 @@ impl TreeEditor<'_> {
             self.txn.replace(hidden_key(bucket_of(added[0])), Some(record::encode(FORMAT_19, &all)))?;
         }
         Ok(())
+    }
+
+    /// Call this for private content that is deleted for good.
+    pub(super) fn end_refusal(&mut self, cid: &Cid) -> Result<()> {
+        let refusal = refusal_fingerprint(cid);
+        let mut all = hidden_in(&*self.txn, bucket_of(refusal))?;
+        match all.binary_search(&refusal) {
+            Ok(at) if self.txn.speaks(crate::version::ENDING_REFUSALS)? => {
+                all.remove(at);
+                self.txn.replace(hidden_key(bucket_of(refusal)), Some(record::encode(FORMAT_19, &all)))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn claim_for_restore(&mut self, claim: RestoreClaim, mut new: Pin) -> ApplyResult<()> {

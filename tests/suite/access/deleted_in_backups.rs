@@ -91,12 +91,8 @@ fn a_file_that_was_deleted_from_a_common_folder_stays_as_private_as_its_copy() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_file_that_only_a_share_link_keeps_stays_hidden() {
-    let source = opened();
+    let (source, _, will) = with_linked_folder(false);
     let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
-    hide_file(peer);
-    peer.runs(&format!("add -r --into own {}; share own/papers", source.local("papers", &FILES)));
-    let will = peer.does(&["ls", "--cid", "own/papers/sub/will"]);
-    peer.add_user("boss", &[]);
     peer.runs("rm own/papers; removed --empty");
     peer.wait_rounds("tree-update", 3);
     peer.does(&["backup", "--content", &backup]);
@@ -145,4 +141,77 @@ fn a_file_that_the_manifest_does_not_name_is_found_in_the_folder() {
     assert_eq!(read(peer, &admin, &will), 403);
     peer.runs(&format!("restore --no-accounts {backup}"));
     assert_eq!((read(peer, &admin, &will), peer.read("own/papers/letter")), (403, "hi".into()));
+}
+
+/// A cluster with a link to `own/papers`, by its CID or by its path. Also returns the CIDs of that folder and its second file.
+fn with_linked_folder(by_cid: bool) -> (Cluster, String, String) {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    hide_file(peer);
+    peer.does(&["add", "-r", "--into", "own", &cluster.local("papers", &FILES)]);
+    let [papers, will] = ["own/papers", "own/papers/sub/will"].map(|path| peer.does(&["ls", "--cid", path]));
+    peer.does(&["share", if by_cid { &papers } else { "own/papers" }]);
+    peer.add_user("boss", &[]);
+    (cluster, papers, will)
+}
+
+fn restored_from(source: &Cluster) -> Cluster {
+    let (target, backup) = (opened(), source.local("copy", &[]));
+    source.peers[0].wait_rounds("tree-update", 3);
+    source.peers[0].does(&["backup", "--content", &backup]);
+    target.peers[0].does(&["restore", &backup]);
+    target
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_unpinned_folder_that_a_share_link_keeps_stays_hidden() {
+    for by_cid in [false, true] {
+        let (source, papers, will) = with_linked_folder(by_cid);
+        source.peers[0].does(&["pin", "rm", &papers]);
+        let target = restored_from(&source);
+        let peer = &target.peers[0];
+        assert_eq!(read(peer, &peer.add_user("ann", &[]), &will), 403, "{by_cid}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_behind_a_link_to_a_cid_stays_hidden_through_two_restores() {
+    let (source, _, will) = with_linked_folder(true);
+    source.peers[0].runs("rm own/papers; removed --empty");
+    let target = restored_from(&restored_from(&source));
+    let peer = &target.peers[0];
+    assert_eq!(read(peer, &peer.add_user("ann", &[]), &will), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_backup_without_its_manifest_brings_back_nothing_that_only_links_keep() {
+    let ((source, _, will), target) = (with_linked_folder(false), opened());
+    let backup = source.local("backup", &[]);
+    source.peers[0].runs(&format!("rm own/papers; removed --empty; backup --content {backup}"));
+    std::fs::write(format!("{backup}/manifest-000001.json"), "?").unwrap();
+    let peer = &target.peers[0];
+    peer.refuses(&["restore", &backup], "manifest-000001.json");
+    assert_eq!((peer.names("own"), peer.stores(&will)), (vec!["diary".to_owned()], false));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_file_that_an_unfinished_restore_still_lacked_stays_hidden() {
+    let (first, second) = (opened(), with_split_batches());
+    let (peer, backup) = (&first.peers[0], first.local("backup", &[]));
+    hide_file(peer);
+    peer.runs(&format!("mkdir m m/1 m/2 m/3; add -r {}", first.local("letters", &FILES)));
+    let will = peer.does(&["ls", "--cid", "letters/sub/will"]);
+    peer.runs(&format!("mv letters/sub/will own; backup --content {backup}"));
+    restore_up_to(&second.peers[0], &backup, "m");
+    second.peers[0].refuses(&["ls", "own/will"], "own");
+    let target = restored_from(&second);
+    let peer = &target.peers[0];
+    assert_eq!(
+        (read(peer, &peer.add_user("ann", &[]), &will), peer.read("letters/letter")),
+        (403, "hi".into())
+    );
 }

@@ -588,22 +588,52 @@ fn a_damaged_plain_pin_does_not_stop_an_import_over_the_network() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_refused_private_file_can_be_imported_over_the_network_until_it_is_deleted() {
-    let (source, target) = (home(&json!({})), home(&json!({})));
-    let (board, other, backup) = (&source.peers[0], &target.peers[0], source.local("backup", &[]));
-    board.add_user("ann", &[]);
-    other.add_user("ann", &[]);
-    let trip = source.local("trip", &FILES);
-    board.runs(&format!("add -r --into ann {trip}; backup {backup}"));
-    other.runs(&format!("quota ann 1B; add -r --no-pin {trip}"));
+    let (cluster, list) = with_refused_trip("removed --empty; ");
+    let other = &cluster.peers[0];
     // An unrelated restore keeps the record of what was refused.
     assert_eq!(send(other.rest(), "POST", "/restore/begin?restore=7", &[], Some(b"{}")).unwrap().status, 200);
-    let import = || import_as_ann(other, &format!("{backup}/pinset-000001.ndjson")).status.success();
-    assert!(!import());
-    other.runs("quota ann 1MB");
+    let import = || import_as_ann(other, &list).status.success();
     assert!(import());
     other.runs("rm ann/trip/in/z; removed --empty");
     assert!(!import());
     assert_eq!(other.names("ann/trip/in"), ["b", "c"]);
+}
+
+/// A board where an import of the returned list has refused the files of `ann/trip`, and where they would fit now.
+fn with_refused_trip(prepare: &str) -> (Cluster, String) {
+    let (source, target) = (home(&json!({})), home(&json!({})));
+    let (board, other, backup) = (&source.peers[0], &target.peers[0], target.local("backup", &[]));
+    board.add_user("ann", &[]);
+    other.add_user("ann", &[]);
+    let trip = source.local("trip", &FILES);
+    board.runs(&format!("add -r {trip}; mv trip ann; {prepare}backup {backup}"));
+    other.runs(&format!("quota ann 1B; add -r --no-pin {trip}"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    assert!(!import_as_ann(other, &list).status.success());
+    other.runs("quota ann 1MB");
+    (target, list)
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_refused_private_file_counts_as_deleted_once_its_copy_is() {
+    let (cluster, list) = with_refused_trip("removed --empty; ");
+    let board = &cluster.peers[0];
+    board.add_bytes("z", "four", &["--into", "ann"]);
+    board.runs("rm ann/z; removed --empty");
+    assert!(!import_as_ann(board, &list).status.success());
+    assert_eq!(board.names("ann/trip/in"), ["b", "c"]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_refused_private_file_does_not_count_as_deleted_with_what_its_move_has_left() {
+    let (cluster, list) = with_refused_trip("");
+    let board = &cluster.peers[0];
+    assert!(board.does(&["removed"]).contains("trip"));
+    board.runs("removed --empty");
+    ok(import_as_ann(board, &list));
+    assert_eq!(board.read("ann/trip/in/z"), "four");
 }
 
 #[test]

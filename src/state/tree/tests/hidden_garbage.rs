@@ -1,7 +1,8 @@
-//! Which deleted private content a backup has to name.
+//! Which deleted private content a backup has to name, and which an import may bring back.
 
 use super::*;
 use crate::tree::hidden_garbage::{self, RAW};
+use crate::tree::{refusal_fingerprint, RestoreStep};
 use crate::{version, RaiseVersion};
 use cid::Cid;
 
@@ -40,4 +41,24 @@ fn a_file_of_an_added_folder_counts_until_that_is_pruned() {
     assert_eq!(in_pins(&world), [raw("will")]);
     world.delete(22);
     assert_eq!(in_pins(&world), []);
+}
+
+#[test]
+fn a_refusal_ends_when_a_private_copy_is_deleted() {
+    for (speaks, ends) in [(version::ENDING_REFUSALS - 1, false), (version::ENDING_REFUSALS, true)] {
+        let mut world = with_folders();
+        world.command(Command::Version(RaiseVersion(speaks))).expect("accepted");
+        world.apply([
+            keep("diary"),
+            file(21, 20, "diary", "diary"),
+            keep("note"),
+            file(31, 30, "note", "note"),
+        ]);
+        let refusals = ["diary", "note"].map(|content| refusal_fingerprint(&cid(content)));
+        world.apply([RestoreStep::Renew(1), RestoreStep::Hide(1, refusals.into())].map(Op::Restore));
+        world.delete(21);
+        world.delete(31);
+        let are_refused = ["diary", "note"].map(|content| world.tree.is_only_refused(&cid(content)));
+        assert_eq!(are_refused, [Ok(!ends), Ok(true)], "{speaks}");
+    }
 }
