@@ -161,6 +161,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
     let mut report: RestoreReport =
         RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
     report.missing.extend(unfinished.filter(|_| scope.is_everything()));
+    report.notes.extend(hidden::older_board_note(client, &saved));
     report.add_pins(&saved, &scope, &findings, &sent)?;
     let mut merged = match is_older_board {
         true => saved.tree().map(|file| compat::restore::merge_tree(client, file, &rules)).transpose()?,

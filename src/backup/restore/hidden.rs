@@ -2,6 +2,7 @@
 
 use super::post;
 use super::tree::line;
+use crate::reading::SavedBackup;
 use crate::records::LocatedRecord;
 use pinfold_base::Result;
 use pinfold_client::failure::Outcome;
@@ -89,6 +90,19 @@ impl SavedFiles {
         }
         send(client, id, self.lines.into_iter().map(Ok))
     }
+}
+
+/// The private content that the manifest names as deleted.
+pub fn deleted_in(saved: &SavedBackup) -> &[StoredCid] {
+    saved.manifest.as_ref().map_or(&[], |manifest| &manifest.snapshot.deleted)
+}
+
+/// What to tell the user if the board is too old to hide that content.
+pub fn older_board_note(client: &Client, saved: &SavedBackup) -> Option<String> {
+    let note = "this board cannot hide the deleted private files in the backup from users who know their CIDs: upgrade it, \
+                and run the restore again";
+    (!deleted_in(saved).is_empty() && older_boards::older(client, older_boards::DELETED_FILES).is_some())
+        .then(|| note.to_owned())
 }
 
 /// Hides private content that was deleted for good before the backup.

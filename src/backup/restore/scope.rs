@@ -174,7 +174,8 @@ impl RestoreScope {
             self.has_versions |= pin.is_version && self.only.is_none();
             self.expired += u64::from(has_expired);
             self.has_plain_pins |= self.only.is_none() && !self.needed.contains(&key);
-            if pin.is_only_linked && saved.entries.is_none() {
+            // Lists before 0.42 also flag a pin that a replaced entry needs.
+            if pin.is_only_linked && saved.entries.is_none() && !self.needed.contains(&key) {
                 self.unwanted.insert(key);
             } else if has_expired || self.only.is_some() {
                 let is_wanted = self.needed.contains(&key) || has_expired && pin.has_requests;
@@ -195,9 +196,6 @@ impl RestoreScope {
 
     fn read_tree(&mut self, saved: &SavedBackup) -> Result<()> {
         let (mut needed_whole, mut is_found) = (HashSet::new(), false);
-        // Such a backup lacks the entries that were not back yet, so a pin may have private files although it lists none.
-        let is_during_restore =
-            saved.manifest.as_ref().is_some_and(|manifest| manifest.snapshot.is_during_restore());
         for located in saved.tree().into_iter().flat_map(records) {
             let located = located?;
             let entry = &located.record.entry;
@@ -207,8 +205,9 @@ impl RestoreScope {
             self.homes.extend(owner.map(|owner| (owner, entry.created)));
             // An entry that is not wanted may share its pin with one that is.
             self.files.add(&located);
+            let is_unnamed = located.record.beside_unlisted || saved.manifest.is_none();
             let is_unpruned =
-                located.record.beside_deleted && (is_during_restore || self.files.is_in_restricted_folder());
+                located.record.beside_deleted && (is_unnamed || self.files.is_in_restricted_folder());
             self.unpruned.extend(entry.keeper.filter(|_| is_unpruned).map(|pin| pin.0));
             if self.role(&located) != Relevance::Wanted {
                 let is_part = entry.is_bundled() && !entry.is_folder() && !located.is_removed;

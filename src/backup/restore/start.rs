@@ -1,12 +1,11 @@
 //! Tells the cluster that a restore begins, so that it gets claims of its own.
 
-use super::hidden::name_deleted;
+use super::hidden::{deleted_in, name_deleted};
 use super::{RestoreOptions, Restorer};
 use crate::list::fingerprint;
 use crate::reading::SavedBackup;
 use pinfold_client::failure::{Failure, Outcome};
 use pinfold_client::form::body_from;
-use pinfold_client::older_boards;
 use pinfold_client::progress::Progress;
 use pinfold_client::Client;
 use pinfold_cluster::backup::RestoreStart;
@@ -14,7 +13,6 @@ use pinfold_files::{offer_id, TreeRules};
 use pinfold_state::tree::RestoreId;
 use serde_json::json;
 use std::io::Cursor;
-use std::io::{self, Write as _};
 
 /// A stream before 0.12 says only at its end what it is, so all of those share an id.
 fn restore_id(saved: Option<&SavedBackup>, options: &RestoreOptions) -> RestoreId {
@@ -101,17 +99,9 @@ impl Restorer<'_> {
 
     /// Call this when the list has been read. A stream whose first manifest is damaged has sent its content by then.
     pub(super) fn hide_private(&mut self, saved: &SavedBackup) -> Outcome {
-        let deleted = saved.manifest.as_ref().map_or(&[][..], |manifest| &manifest.snapshot.deleted);
-        if !deleted.is_empty() && older_boards::older(self.client, older_boards::DELETED_FILES).is_some() {
-            writeln!(
-                io::stderr(),
-                "this board cannot hide the deleted private files in the backup from users who know their CIDs: upgrade it, \
-                 and run the restore again"
-            )?;
-        }
         let files = std::mem::take(&mut self.scope.files);
         let Some(id) = self.rules.restore.filter(|_| !self.options.dry_run) else { return Ok(()) };
         files.hide(self.client, id)?;
-        name_deleted(self.client, id, deleted)
+        name_deleted(self.client, id, deleted_in(saved))
     }
 }

@@ -130,7 +130,7 @@ impl Files {
             }
             let is_removed =
                 is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
-            users.has_removed |= is_removed;
+            users.has_removed |= is_removed || path.outlasts_moved_file(&self.tree)?;
             users.has_folder |= !is_part && [ROOT, REMOVED].contains(&path.area()) && path.node.is_folder();
             if let Some(origin) =
                 path.top().and_then(|top| top.origin.as_ref()).filter(|_| is_removed && path.is_promised())

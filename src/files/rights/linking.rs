@@ -279,11 +279,13 @@ impl Files {
         let mut removed = self.tree.walk(REMOVED);
         while !suspects.is_empty() {
             let Some((_, node)) = removed.next().transpose()? else { break };
-            if node.keeper.is_none() || !node.content_and_preview().any(|cid| suspects.contains(cid.hash())) {
+            if !node.content_and_preview().any(|cid| suspects.contains(cid.hash())) {
                 continue;
             }
             let Some(path) = self.tree.path_to(node.id)? else { continue };
-            if self.principal.sees(self.tree.access(&path)?.as_ref()) {
+            let has_content =
+                node.keeper.is_some() || path.top().is_some_and(|top| top.terms.claim.is_unpinned());
+            if has_content && self.principal.sees(self.tree.access(&path)?.as_ref()) {
                 node.content_and_preview().for_each(|cid| _ = suspects.remove(cid.hash()));
             }
         }

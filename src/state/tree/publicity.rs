@@ -83,6 +83,7 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
             && node_path.node.cid() == Some(pin.cid)
             && !unfinished_folders::contains(tree, &node_path.node)?;
         if node_path.remnant().is_some() {
+            has_removed |= node_path.outlasts_moved_file(tree)?;
             return Ok(false);
         }
         has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();

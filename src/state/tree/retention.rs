@@ -4,10 +4,11 @@
 //! later.
 
 use super::apply::TreeEditor;
-use super::{EntryId, Lookup as _, NodePath, REMOVED};
+use super::{EntryId, Lookup, NodePath, REMOVED};
 use crate::roster::Author;
 use crate::transaction::ApplyResult;
 use crate::version;
+use pinfold_base::error::Result;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -35,6 +36,16 @@ impl NodePath {
     /// The mark of the remnant that this is, or is in.
     pub fn remnant(&self) -> Option<&Remnant> {
         self.top()?.terms.remnant.as_deref()
+    }
+
+    /// Whether this is a remnant's file inside a folder's pin, and the file that has moved is gone from that pin.
+    pub fn outlasts_moved_file(&self, state: &impl Lookup) -> Result<bool> {
+        let (node, is_part) = (&self.node, self.node.is_bundled() && !self.node.is_folder());
+        let Some((top, remnant)) = self.top().zip(self.remnant()).filter(|_| is_part) else {
+            return Ok(false);
+        };
+        let moved = state.node(node.id ^ remnant.of ^ top.id)?;
+        Ok(!moved.is_some_and(|moved| moved.keeper == node.keeper && moved.cid() == node.cid()))
     }
 }
 

@@ -53,6 +53,9 @@ pub struct EntryRecord {
     /// Its keeper may hold [deleted files](deleted_files).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beside_deleted: bool,
+    /// Those may be private files that neither the list nor a manifest names. Lists before 0.42 do not say.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub beside_unlisted: bool,
     /// It is a folder that [may lack files](deleted_files::may_be_missing).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub half_restored: bool,
@@ -394,11 +397,13 @@ impl Tree {
                 }
                 moves.extend(is_shown.then_some(former));
             }
+            let folder_pin =
+                entry.keeper.filter(|_| has_deleted_files && (entry.is_folder() || entry.is_bundled()));
             Ok(EntryRecord {
-                beside_deleted: entry
-                    .keeper
-                    .filter(|_| has_deleted_files && (entry.is_folder() || entry.is_bundled()))
+                beside_deleted: folder_pin
                     .map_or(Ok(false), |pin| deleted_files::may_be_in(&tree, &pin.0))?,
+                beside_unlisted: folder_pin
+                    .map_or(Ok(false), |pin| tree.may_have_unlisted(&pin.0, &reader))?,
                 half_restored: entry
                     .keeper
                     .filter(|_| has_deleted_files && entry.is_folder())
@@ -422,6 +427,12 @@ impl Tree {
                 moves,
             })
         })
+    }
+
+    /// See [`EntryRecord::beside_unlisted`]. Only a backup on a board is told which deleted files were private.
+    fn may_have_unlisted(&self, pin: &Cid, viewer: &Viewer) -> Result<bool> {
+        Ok(*viewer != Viewer::Board && deleted_files::are_in(self, pin)?
+            || self.has_restored_private_files(pin)? && deleted_files::may_be_in(self, pin)?)
     }
 
     /// Resolves the entry's keeper to its current pin, for consumers that do not have the bundle rows.
@@ -448,36 +459,38 @@ impl Tree {
     /// The lines of an export with what `viewer` may see, each with its newline. Blocks.
     pub fn export(&self, viewer: Viewer) -> impl Iterator<Item = Result<Vec<u8>>> + Send {
         let (tree, mut records) = (self.clone(), self.records(viewer.clone()).peekable());
+        let has_links = self.is_empty(LINKED) != Ok(true);
         let shown = move |record: Result<Pin>| {
             record
                 .and_then(|record| {
                     if !tree.shows(&record, &viewer)? || tree.is_spare(&record)? {
                         return Ok(None);
                     }
+                    // A replaced claim counts even if it is hidden, because its entry is exported.
+                    let only_linked = has_links
+                        && record.is_only_filed()
+                        && !tree.any_user(&record.cid, |path| Ok(path.area() != LINKED))?;
                     let mut pin = tree.without_hidden_claims(record.clone())?;
                     let entry_marks = saved_marks::mark_line(&mut pin, &record, &tree)?;
                     let (pin, was_direct) = direct_pins::for_export(&tree, pin)?;
                     // This may read all entries of the pin, whose line may be repeated for all of them.
                     let withheld = publicity::is_withheld_by_entries(&pin, &tree)?;
-                    Ok(Some((pin, was_direct, withheld, entry_marks)))
+                    Ok(Some((pin, was_direct, withheld, entry_marks, only_linked)))
                 })
                 .transpose()
         };
         let (mut pins, mut last) = (PinReader::new(self.0.clone()).iter().filter_map(shown), None);
-        let (tree, has_links) = (self.clone(), self.is_empty(LINKED) != Ok(true));
+        let tree = self.clone();
         let has_restores = !self.restores().is_ok_and(|all| all.is_empty());
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
-            let Some((pin, was_direct, withheld, entry_marks)) = &last else { return Ok(None) };
-            let only_linked = has_links
-                && !pin.has_open_claim()
-                && !tree.any_user(&pin.cid, |path| Ok(path.area() != LINKED))?;
+            let Some((pin, was_direct, withheld, entry_marks, only_linked)) = &last else { return Ok(None) };
             let exported = exported(pin);
             // The line lacks replaced requests.
             let was_direct = *was_direct && !exported.pin.requests.is_empty();
             let lacks_entries = has_restores && tree.restore_claim(&pin.cid)?.is_some();
             let mut line = json::to_vec(&ExportedPin {
-                only_linked,
+                only_linked: *only_linked,
                 was_direct,
                 lacks_entries,
                 withheld: *withheld,

@@ -3,8 +3,8 @@
 use super::deleted::{collect, is_refused};
 use super::linking::hide_file;
 use crate::public::restoring::restore_up_to;
-use crate::support::cluster::{ok, Cluster, Peer};
-use crate::support::logins::{opened, Login};
+use crate::support::cluster::{cid_of, ok, Cluster, Peer};
+use crate::support::logins::{opened, Login, PASSWORD};
 use serde_json::Value;
 
 const FILES: [(&str, &str); 2] = [("letter", "hi"), ("sub/will", "all that I have goes to my cat")];
@@ -214,4 +214,66 @@ fn a_private_file_that_an_unfinished_restore_still_lacked_stays_hidden() {
         (read(peer, &peer.add_user("ann", &[]), &will), peer.read("letters/letter")),
         (403, "hi".into())
     );
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_common_file_that_an_unfinished_restore_still_lacked_is_not_hidden() {
+    let (source, target) = (opened(), with_split_batches());
+    let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+    hide_file(peer);
+    let names = ["a", "b", "c", "d", "e", "f", "g", "z"];
+    peer.does(&["add", "-r", &source.local("big", &names.map(|name| (name, name)))]);
+    let last = peer.does(&["ls", "--cid", "big/z"]);
+    peer.does(&["backup", "--content", &backup]);
+    restore_up_to(&target.peers[0], &backup, "big/a");
+    target.peers[0].refuses(&["ls", "big/z"], "big");
+    let third = restored_from(&target);
+    let peer = &third.peers[0];
+    assert_eq!(read(peer, &peer.add_user("ann", &[]), &last), 200);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_file_inside_a_common_pin_stays_hidden_if_no_manifest_names_it() {
+    let source = opened();
+    let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+    hide_file(peer);
+    peer.add_user("boss", &[]);
+    peer.runs(&format!("add -r {}; share papers", source.local("papers", &FILES)));
+    let will = peer.does(&["ls", "--cid", "papers/sub/will"]);
+    peer.runs("mv papers/sub/will own");
+    peer.wait_rounds("tree-update", 3);
+    peer.does(&["backup", "--content", &backup]);
+    let (host, login) = (peer.rest().to_string(), format!("boss:{PASSWORD}"));
+    peer.ctl(&["--host", &host, "--basic-auth", &login, "-f", "backup", "--content", &backup]);
+    peer.runs(&format!("rm own/will; removed --empty; backup --content {backup}"));
+    std::fs::write(format!("{backup}/manifest-000003.json"), "?").unwrap();
+    for number in [2, 3] {
+        let target = opened();
+        let peer = &target.peers[0];
+        peer.ctl(&["restore", &format!("{backup}/pinset-00000{number}.ndjson")]);
+        assert_eq!(peer.read("papers/letter"), "hi");
+        assert_eq!(read(peer, &peer.add_user("ann", &[]), &will), 403, "{number}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_replaced_folder_with_a_link_comes_back_without_the_link() {
+    let (source, target) = (opened(), opened());
+    let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+    peer.runs(&format!("mkdir own; add -r --into own {}; share own/papers", source.local("papers", &FILES)));
+    let [papers, will] = ["own/papers", "own/papers/sub/will"].map(|path| peer.does(&["ls", "--cid", path]));
+    let update = format!("POST /api/v0/pin/update?arg={papers}&arg={}", cid_of(1));
+    assert_eq!(Login::default().status(peer.proxy(), &update), 200);
+    Login::default().json(peer, "PATCH /files/own", r#"{"access":{"others":"none"}}"#);
+    peer.does(&["backup", "--content", &backup]);
+    assert!(!std::fs::read_to_string(format!("{backup}/pinset-000001.ndjson"))
+        .unwrap()
+        .contains("only_linked"));
+    std::fs::write(format!("{backup}/manifest-000001.entries.ndjson"), "?").unwrap();
+    let peer = &target.peers[0];
+    peer.refuses(&["restore", &backup], "manifest-000001.entries.ndjson");
+    assert!(peer.stores(&will) && peer.does(&["removed"]).contains("own/papers"));
 }

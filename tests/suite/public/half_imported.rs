@@ -599,6 +599,33 @@ fn a_refused_private_file_can_be_imported_over_the_network_until_it_is_deleted()
     assert_eq!(other.names("ann/trip/in"), ["b", "c"]);
 }
 
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_admin_on_the_network_imports_an_unpinned_private_folder_that_had_a_deleted_copy() {
+    let cluster = home(&json!({}));
+    let (board, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    board.add_user("ann", &[]);
+    board.runs("mkdir own; access own --owner ann");
+    let trip = board.does(&["add", "-Qr", "--into", "own", &cluster.local("trip", &FILES)]);
+    board.runs(&format!("backup {backup}; cp own/trip/in/z ann/z; rm ann/z; removed --empty; pin rm {trip}"));
+    ok(import_as_ann(board, &format!("{backup}/pinset-000001.ndjson")));
+    assert_eq!(board.read("own/trip/in/z"), "four");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_that_has_left_a_half_imported_folder_is_not_shared_once_it_is_deleted() {
+    let Listed { cluster, list, folder, last_file, .. } =
+        listed_between("mkdir zoo zoo/1 zoo/2 zoo/3 zoo/4 zoo/5 zoo/6 zoo/7", "rm trip zoo; removed --empty");
+    let board = &cluster.peers[0];
+    // The import's claim keeps the pin from being split after the move.
+    stop_import_after(board, (IMPORTS[0], &list), "zoo");
+    let other_file = board.does(&["ls", "--cid", "trip/a"]);
+    board.runs("public --all; mv trip/in/z ann; rm ann/z; removed --forget ann/z; restore --discard");
+    becomes(200, || status(board, &other_file));
+    assert_eq!([&last_file, &folder].map(|cid| status(board, cid)), [404, 404]);
+}
+
 /// A board where an import of the returned list has refused the files of `ann/trip`, and where they would fit now.
 fn with_refused_trip(prepare: &str) -> (Cluster, String) {
     let (source, target) = (home(&json!({})), home(&json!({})));
