@@ -108,6 +108,8 @@ struct Restorer<'a> {
     has_started: bool,
     /// Whether an earlier run has stopped.
     is_continued: bool,
+    /// Set if the board cannot hide the backup's deleted files. It is printed before any content is sent.
+    older_board_note: Option<String>,
 }
 
 /// Runs `restore`.
@@ -138,6 +140,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         has_plans: older_boards::older(client, older_boards::RESTORE_CLAIMS).is_none(),
         has_started: false,
         is_continued: false,
+        older_board_note: None,
     };
     let saved = reading::read(&options.from, &mut restoring)?;
     let permission = restoring.permission;
@@ -156,12 +159,11 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         return preview::run(client, out, &saved, &restoring.scope, permission, (&rules, pin_rules));
     }
     restoring.send_the_rest(&saved)?;
-    let Restorer { sender, scope, findings, rules: pin_rules, .. } = restoring;
+    let Restorer { sender, scope, findings, rules: pin_rules, older_board_note, .. } = restoring;
     let sent = sender.finish();
     let mut report: RestoreReport =
         RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
     report.missing.extend(unfinished.filter(|_| scope.is_everything()));
-    report.notes.extend(hidden::older_board_note(client, &saved));
     report.add_pins(&saved, &scope, &findings, &sent)?;
     let mut merged = match is_older_board {
         true => saved.tree().map(|file| compat::restore::merge_tree(client, file, &rules)).transpose()?,
@@ -235,6 +237,7 @@ pub fn run(client: &Client, out: &mut Output, options: &RestoreOptions) -> Outco
         writeln!(io::stderr(), "{}", plain(&tree::describe(change)))?;
     }
     report.tell_notes()?;
+    report.notes.extend(older_board_note);
     if out.encoding == Encoding::Json {
         out.json(&json!(report))?;
     }

@@ -28,7 +28,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(3_600);
 
 /// One of the leader's jobs, with what it remembers between rounds.
 enum LeaderJob {
-    Update,
+    Update { shared_everything: bool },
     CheckClaims,
     SplitPins { seen: u64 },
     RetryPruning(PruningRetry),
@@ -43,7 +43,7 @@ impl LeaderJob {
     /// The worker's name, and the action to name in the log if it fails.
     fn labels(&self) -> (&'static str, &'static str) {
         match self {
-            LeaderJob::Update => ("tree-update", "update the file tree"),
+            LeaderJob::Update { .. } => ("tree-update", "update the file tree"),
             LeaderJob::CheckClaims => ("tree-check-claims", "check the claims of files"),
             LeaderJob::SplitPins { .. } => ("tree-split-pins", "release the pin of a folder"),
             LeaderJob::RetryPruning(_) => ("tree-retry-pruning", "free the deleted files of a folder"),
@@ -57,8 +57,9 @@ impl LeaderJob {
 
     async fn run(&mut self, files: &Files) -> Result<()> {
         match self {
-            LeaderJob::Update => {
+            LeaderJob::Update { shared_everything } => {
                 files.purge().await?;
+                files.review_once_shared(shared_everything).await?;
                 Box::pin(files.review()).await?;
                 files.make_homes().await
             }
@@ -86,7 +87,7 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
     let interval = service.local.settings.state_sync_interval;
     let ages = RemovalAges::default();
     let jobs = [
-        (LeaderJob::Update, TICK),
+        (LeaderJob::Update { shared_everything: false }, TICK),
         (LeaderJob::CheckClaims, TICK),
         (LeaderJob::SplitPins { seen: 0 }, TICK),
         (LeaderJob::RetryPruning(PruningRetry::default()), interval),

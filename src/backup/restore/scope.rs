@@ -205,9 +205,9 @@ impl RestoreScope {
             self.homes.extend(owner.map(|owner| (owner, entry.created)));
             // An entry that is not wanted may share its pin with one that is.
             self.files.add(&located);
-            let is_unnamed = located.record.beside_unlisted || saved.manifest.is_none();
-            let is_unpruned =
-                located.record.beside_deleted && (is_unnamed || self.files.is_in_restricted_folder());
+            let is_unpruned = located.record.beside_unlisted
+                || located.record.beside_deleted
+                    && (saved.manifest.is_none() || self.files.is_in_restricted_folder());
             self.unpruned.extend(entry.keeper.filter(|_| is_unpruned).map(|pin| pin.0));
             if self.role(&located) != Relevance::Wanted {
                 let is_part = entry.is_bundled() && !entry.is_folder() && !located.is_removed;

@@ -1,6 +1,6 @@
 //! Tells the cluster that a restore begins, so that it gets claims of its own.
 
-use super::hidden::{deleted_in, name_deleted};
+use super::hidden::{deleted_in, name_deleted, older_board_note};
 use super::{RestoreOptions, Restorer};
 use crate::list::fingerprint;
 use crate::reading::SavedBackup;
@@ -12,7 +12,7 @@ use pinfold_cluster::backup::RestoreStart;
 use pinfold_files::{offer_id, TreeRules};
 use pinfold_state::tree::RestoreId;
 use serde_json::json;
-use std::io::Cursor;
+use std::io::{self, Cursor, Write as _};
 
 /// A stream before 0.12 says only at its end what it is, so all of those share an id.
 fn restore_id(saved: Option<&SavedBackup>, options: &RestoreOptions) -> RestoreId {
@@ -99,6 +99,10 @@ impl Restorer<'_> {
 
     /// Call this when the list has been read. A stream whose first manifest is damaged has sent its content by then.
     pub(super) fn hide_private(&mut self, saved: &SavedBackup) -> Outcome {
+        self.older_board_note = older_board_note(self.client, saved);
+        if let Some(note) = &self.older_board_note {
+            writeln!(io::stderr(), "{note}")?;
+        }
         let files = std::mem::take(&mut self.scope.files);
         let Some(id) = self.rules.restore.filter(|_| !self.options.dry_run) else { return Ok(()) };
         files.hide(self.client, id)?;

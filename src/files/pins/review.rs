@@ -95,6 +95,17 @@ impl Files {
         Ok(())
     }
 
+    /// Requests a review when a board begins to share everything, because the pins that it withholds have to be split.
+    /// `was_shared` is what the last call found.
+    pub(crate) async fn review_once_shared(&self, was_shared: &mut bool) -> Result<()> {
+        let is_shared = self.service.network.may_share_everything();
+        if is_shared && !*was_shared && !self.tree.is_empty(ROOT)? {
+            self.commit(vec![Op::Review]).await?;
+        }
+        *was_shared = is_shared;
+        Ok(())
+    }
+
     /// Updates one pin's number of copies now, ahead of the pending review.
     pub(crate) async fn review_now(&self, cid: Cid) -> Result<()> {
         let Some(asked) = self.tree.note(LeaderNote::Review)? else { return Ok(()) };

@@ -283,9 +283,10 @@ impl Files {
                 continue;
             }
             let Some(path) = self.tree.path_to(node.id)? else { continue };
-            let has_content =
-                node.keeper.is_some() || path.top().is_some_and(|top| top.terms.claim.is_unpinned());
-            if has_content && self.principal.sees(self.tree.access(&path)?.as_ref()) {
+            // An import may bring back what was unpinned.
+            let counts = node.keeper.is_some()
+                || self.is_restoring && path.top().is_some_and(|top| top.terms.claim.is_unpinned());
+            if counts && self.principal.sees(self.tree.access(&path)?.as_ref()) {
                 node.content_and_preview().for_each(|cid| _ = suspects.remove(cid.hash()));
             }
         }

@@ -32,6 +32,7 @@
 //! | `expiry` | moving the dates at which added entries and links end |
 //! | `depth` | the limit on nesting |
 //! | `transfer` | the tree in an export |
+//! | `unlisted` | the pins whose private files an export lacks |
 //! | `load` | building it from one |
 //! | `audit` | whether the rows agree with each other |
 //! | `model` | the same rules over plain maps, for the simulator |
@@ -81,6 +82,7 @@ mod succession;
 pub(super) mod tests;
 pub mod transfer;
 pub mod unfinished_folders;
+mod unlisted;
 
 pub use attributes::{AttributeRecord, FormerAttributes};
 pub use audit::TreeAudit;

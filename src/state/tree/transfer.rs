@@ -4,10 +4,11 @@
 //! records travel in an extra field, `tree`, of the first lines, folders before their contents. If the pins
 //! run out first, the last one is repeated.
 
+use super::unlisted::UnlistedFiles;
 use super::{
     deleted_files, direct_pins, publicity, saved_marks, Claim, DormantSettings, Entry, EntryId, EntrySetting,
-    EntryTerms, FormerPlace, Lookup, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree, Viewer,
-    LINKED, REMOVED, ROOT,
+    EntryTerms, FormerPlace, Lookup, NodePath, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree,
+    Viewer, LINKED, REMOVED, ROOT,
 };
 use crate::{mark_in, Pin, PinMode, PinReader};
 use cid::Cid;
@@ -53,7 +54,7 @@ pub struct EntryRecord {
     /// Its keeper may hold [deleted files](deleted_files).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beside_deleted: bool,
-    /// Those may be private files that neither the list nor a manifest names. Lists before 0.42 do not say.
+    /// Its keeper may hold [private files that nothing names](super::unlisted). Lists before 0.42 do not say.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beside_unlisted: bool,
     /// It is a folder that [may lack files](deleted_files::may_be_missing).
@@ -346,6 +347,7 @@ impl Tree {
         });
         let tree = self.clone();
         let has_deleted_files = deleted_files::may_be_in_any_pin(self);
+        let mut unlisted = UnlistedFiles::new(self.clone(), reader.clone());
         let (mut history, mut is_removed, mut waiting_pin) = (None, false, None);
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
@@ -397,13 +399,12 @@ impl Tree {
                 }
                 moves.extend(is_shown.then_some(former));
             }
-            let folder_pin =
-                entry.keeper.filter(|_| has_deleted_files && (entry.is_folder() || entry.is_bundled()));
+            let folder_pin = entry.keeper.filter(|_| entry.is_folder() || entry.is_bundled());
             Ok(EntryRecord {
                 beside_deleted: folder_pin
+                    .filter(|_| has_deleted_files)
                     .map_or(Ok(false), |pin| deleted_files::may_be_in(&tree, &pin.0))?,
-                beside_unlisted: folder_pin
-                    .map_or(Ok(false), |pin| tree.may_have_unlisted(&pin.0, &reader))?,
+                beside_unlisted: folder_pin.map_or(Ok(false), |pin| unlisted.may_be_in(&pin.0))?,
                 half_restored: entry
                     .keeper
                     .filter(|_| has_deleted_files && entry.is_folder())
@@ -429,12 +430,6 @@ impl Tree {
         })
     }
 
-    /// See [`EntryRecord::beside_unlisted`]. Only a backup on a board is told which deleted files were private.
-    fn may_have_unlisted(&self, pin: &Cid, viewer: &Viewer) -> Result<bool> {
-        Ok(*viewer != Viewer::Board && deleted_files::are_in(self, pin)?
-            || self.has_restored_private_files(pin)? && deleted_files::may_be_in(self, pin)?)
-    }
-
     /// Resolves the entry's keeper to its current pin, for consumers that do not have the bundle rows.
     pub fn with_present_keeper(&self, entry: Entry) -> Result<Entry> {
         let keeper = entry.keeper.map(|keeper| self.bundle(&keeper.0)).transpose()?.map(|bundle| bundle.pin);
@@ -456,6 +451,13 @@ impl Tree {
         Ok(!pin.has_open_claim())
     }
 
+    /// Only a backup on a board has links, and the content of a link may have become private since it was made.
+    fn is_shown_only_by_links(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
+        let is_listed =
+            |path: NodePath| Ok(path.area() != LINKED && viewer.sees(self.access(&path)?.as_ref()));
+        Ok(!pin.has_open_claim_in(self)? && !self.any_user(&pin.cid, is_listed)?)
+    }
+
     /// The lines of an export with what `viewer` may see, each with its newline. Blocks.
     pub fn export(&self, viewer: Viewer) -> impl Iterator<Item = Result<Vec<u8>>> + Send {
         let (tree, mut records) = (self.clone(), self.records(viewer.clone()).peekable());
@@ -464,6 +466,12 @@ impl Tree {
             record
                 .and_then(|record| {
                     if !tree.shows(&record, &viewer)? || tree.is_spare(&record)? {
+                        return Ok(None);
+                    }
+                    if has_links
+                        && viewer != Viewer::Board
+                        && tree.is_shown_only_by_links(&record, &viewer)?
+                    {
                         return Ok(None);
                     }
                     // A replaced claim counts even if it is hidden, because its entry is exported.

@@ -275,3 +275,16 @@ fn a_restore_hides_no_file_of_an_added_folder_that_is_common_by_now() {
     peer.does(&["restore", &backup]);
     assert_eq!(admin.ask(peer, "POST /backup/blocks", &json!(cids).to_string()).0, 200);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_unpinned_common_folder_opens_no_private_copy() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let admin = peer.add_user("boss", &[]);
+    hide_file(peer);
+    let trip = cluster.local("trip", &[("a", "one"), ("z", "two")]);
+    let folder = peer.does(&["add", "-Qr", &trip]);
+    peer.runs(&format!("add --into own {trip}/z; pin rm {folder}"));
+    assert_eq!(admin.status(peer.rest(), &format!("GET /ipfs/{folder}/z")), 403);
+}

@@ -155,6 +155,11 @@ fn with_linked_folder(by_cid: bool) -> (Cluster, String, String) {
     (cluster, papers, will)
 }
 
+fn back_up_as_boss(peer: &Peer, backup: &str) {
+    let (host, login) = (peer.rest().to_string(), format!("boss:{PASSWORD}"));
+    ok(peer.ctl(&["--host", &host, "--basic-auth", &login, "-f", "backup", "--content", backup]));
+}
+
 fn restored_from(source: &Cluster) -> Cluster {
     let (target, backup) = (opened(), source.local("copy", &[]));
     source.peers[0].wait_rounds("tree-update", 3);
@@ -245,8 +250,7 @@ fn a_private_file_inside_a_common_pin_stays_hidden_if_no_manifest_names_it() {
     peer.runs("mv papers/sub/will own");
     peer.wait_rounds("tree-update", 3);
     peer.does(&["backup", "--content", &backup]);
-    let (host, login) = (peer.rest().to_string(), format!("boss:{PASSWORD}"));
-    peer.ctl(&["--host", &host, "--basic-auth", &login, "-f", "backup", "--content", &backup]);
+    back_up_as_boss(peer, &backup);
     peer.runs(&format!("rm own/will; removed --empty; backup --content {backup}"));
     std::fs::write(format!("{backup}/manifest-000003.json"), "?").unwrap();
     for number in [2, 3] {
@@ -276,4 +280,49 @@ fn a_replaced_folder_with_a_link_comes_back_without_the_link() {
     let peer = &target.peers[0];
     peer.refuses(&["restore", &backup], "manifest-000001.entries.ndjson");
     assert!(peer.stores(&will) && peer.does(&["removed"]).contains("own/papers"));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_backup_over_the_network_leaves_out_a_linked_folder_that_has_become_private() {
+    let (source, target) = (opened(), opened());
+    let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+    hide_file(peer);
+    peer.add_user("boss", &[]);
+    peer.runs(&format!("add -r {}; backup --content {backup}", source.local("papers", &FILES)));
+    let will = peer.does(&["ls", "--cid", "papers/sub/will"]);
+    peer.runs("share papers; mv papers own");
+    peer.put("note", "common");
+    back_up_as_boss(peer, &source.local("fresh", &[]));
+    back_up_as_boss(peer, &backup);
+    target.peers[0].does(&["restore", &format!("{backup}/pinset-000002.ndjson")]);
+    assert!(!target.peers[0].stores(&will));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_backup_over_the_network_opens_no_deleted_file_that_a_move_in_removed_keeps() {
+    let ((source, will), target) = (with_unpruned_folder("zoo"), opened());
+    let (peer, backup) = (&source.peers[0], source.local("later", &[]));
+    peer.add_user("boss", &[]);
+    peer.runs(&format!("backup --content {backup}; mv zoo/papers/sub/will own; rm own/will"));
+    peer.runs("removed --forget own/will; restore --discard");
+    peer.wait_rounds("tree-update", 3);
+    back_up_as_boss(peer, &backup);
+    let peer = &target.peers[0];
+    peer.does(&["restore", &format!("{backup}/pinset-000002.ndjson")]);
+    assert_eq!(read(peer, &peer.add_user("ann", &[]), &will), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn restoring_a_backup_over_the_network_hides_nothing_if_nothing_was_private() {
+    let cluster = opened();
+    let (peer, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    peer.add_user("boss", &[]);
+    peer.runs(&format!("add -r {}; share papers", cluster.local("papers", &FILES)));
+    peer.runs("rm papers/sub/will; removed --empty");
+    back_up_as_boss(peer, &backup);
+    peer.does(&["restore", &backup]);
+    back_up_as_boss(peer, &cluster.local("fresh", &[]));
 }

@@ -240,3 +240,17 @@ fn an_imported_state_knows_that_a_pin_may_have_files_which_its_list_lacks() {
     board.does(&["state", "import", "-f", list.to_str().unwrap()]);
     assert!(board.does(&["state", "export"]).contains("beside_deleted"));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_that_has_lost_a_file_earlier_is_shared_once_the_board_shares_everything() {
+    let home = home(&json!({}));
+    let board = &home.peers[0];
+    board.does(&["add", "-r", &home.local("trip", &[("a", "one"), ("z", "two")])]);
+    let [kept, removed] = ["trip/a", "trip/z"].map(|path| board.does(&["ls", "--cid", path]));
+    board.runs("rm trip/z");
+    board.wait_rounds("tree-update", 2);
+    board.runs("public --all");
+    becomes(200, || status(board, &kept));
+    assert_eq!(status(board, &removed), 404);
+}
