@@ -326,7 +326,7 @@ impl Tree {
                 || path.node.preview == Some(StoredCid(pin.cid));
             Ok(sees && (is_whole || !pin.name.is_empty()))
         })?;
-        Ok(is_shown || sees_some && sees_all)
+        Ok(is_shown || sees_some && sees_all || self.shows_waiting_entry(pin, viewer)?)
     }
 
     pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<EntryRecord>> {
@@ -451,11 +451,33 @@ impl Tree {
         Ok(!pin.has_open_claim())
     }
 
+    /// Whether `viewer` sees an entry of which this is the [waiting pin](Tree::waiting_pin).
+    fn shows_waiting_entry(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
+        for id in pin.replacements().filter_map(|claim| claim.entry) {
+            let Some(path) = self.path_to(id)?.filter(|path| path.area() == REMOVED) else { continue };
+            if viewer.sees(self.access(&path)?.as_ref())
+                && self.waiting_pin(&path.node)? == Some(StoredCid(pin.cid))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Only a backup on a board has links, and the content of a link may have become private since it was made.
     fn is_shown_only_by_links(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
         let is_listed =
             |path: NodePath| Ok(path.area() != LINKED && viewer.sees(self.access(&path)?.as_ref()));
-        Ok(!pin.has_open_claim_in(self)? && !self.any_user(&pin.cid, is_listed)?)
+        Ok(*viewer != Viewer::Board
+            && !pin.has_open_claim_in(self)?
+            && !self.any_user(&pin.cid, is_listed)?
+            && !self.shows_waiting_entry(pin, viewer)?)
+    }
+
+    fn is_exported(&self, pin: &Pin, viewer: &Viewer, has_links: bool) -> Result<bool> {
+        Ok(self.shows(pin, viewer)?
+            && !self.is_spare(pin)?
+            && !(has_links && self.is_shown_only_by_links(pin, viewer)?))
     }
 
     /// The lines of an export with what `viewer` may see, each with its newline. Blocks.
@@ -465,13 +487,7 @@ impl Tree {
         let shown = move |record: Result<Pin>| {
             record
                 .and_then(|record| {
-                    if !tree.shows(&record, &viewer)? || tree.is_spare(&record)? {
-                        return Ok(None);
-                    }
-                    if has_links
-                        && viewer != Viewer::Board
-                        && tree.is_shown_only_by_links(&record, &viewer)?
-                    {
+                    if !tree.is_exported(&record, &viewer, has_links)? {
                         return Ok(None);
                     }
                     // A replaced claim counts even if it is hidden, because its entry is exported.

@@ -3,8 +3,8 @@
 //! A restore from a backup folder can find the blocks of such files, because the backups there share their content.
 
 use super::{
-    content_fingerprint, deleted_files, hidden_garbage, Lookup as _, RestoreLookup as _, Tree, Viewer,
-    REMOVED, ROOT,
+    content_fingerprint, deleted_files, hidden_garbage, is_common, Lookup as _, RestoreLookup as _, Tree,
+    Viewer, REMOVED, ROOT,
 };
 use cid::Cid;
 use pinfold_base::error::Result;
@@ -15,7 +15,7 @@ pub(super) struct UnlistedFiles {
     viewer: Viewer,
     /// The answers by the fingerprint of the pin, since each may take a read of all its entries.
     known: HashMap<u64, bool>,
-    /// Whether the cluster has any content that the viewer may not see, once that is known.
+    /// Whether the cluster has any private content that the viewer's export lacks, once that is known.
     hides_anything: Option<bool>,
 }
 
@@ -55,7 +55,8 @@ impl UnlistedFiles {
                 .origin
                 .as_ref()
                 .map_or(Ok(top.access().cloned()), |origin| self.tree.access_at(origin))?;
-            hides = top.size > 0 && !self.viewer.sees(access.as_ref());
+            let is_unpinned = top.terms.claim.is_unpinned() && !is_common(access.as_ref());
+            hides = top.size > 0 && (is_unpinned || !self.viewer.sees(access.as_ref()));
         }
         Ok(*self.hides_anything.insert(hides))
     }

@@ -326,3 +326,47 @@ fn restoring_a_backup_over_the_network_hides_nothing_if_nothing_was_private() {
     peer.does(&["restore", &backup]);
     back_up_as_boss(peer, &cluster.local("fresh", &[]));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_backup_over_the_network_has_a_replaced_folder_that_was_restricted_later() {
+    for sharing in ["", "; share own/papers"] {
+        let (source, target) = (opened(), opened());
+        let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+        peer.add_user("boss", &[]);
+        peer.runs(&format!("mkdir own; add -r --into own {}{sharing}", source.local("papers", &FILES)));
+        let [papers, will] =
+            ["own/papers", "own/papers/sub/will"].map(|path| peer.does(&["ls", "--cid", path]));
+        let update = format!("POST /api/v0/pin/update?arg={papers}&arg={}", cid_of(1));
+        assert_eq!(Login::default().status(peer.proxy(), &update), 200);
+        peer.runs("access own --owner boss --others none");
+        assert_eq!(read(peer, &peer.add_user("tv", &["--read-only"]), &will), 403, "{sharing}");
+        back_up_as_boss(peer, &backup);
+        let peer = &target.peers[0];
+        let reader = peer.add_user("ann", &[]);
+        peer.add_user("boss", &[]);
+        peer.does(&["restore", &backup]);
+        assert_eq!(read(peer, &reader, &will), 403, "{sharing}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_backup_over_the_network_opens_no_file_that_its_user_has_unpinned() {
+    let (source, target) = (opened(), opened());
+    let (peer, backup) = (&source.peers[0], source.local("backup", &[]));
+    peer.add_user("boss", &[]);
+    peer.runs(&format!(
+        "mkdir own; access own --owner boss --others none; add -r {}",
+        source.local("papers", &FILES)
+    ));
+    peer.runs("share papers; rm papers/sub/will; removed --empty");
+    let will = peer.add_bytes("will", FILES[1].1, &["--into", "own"]);
+    peer.does(&["pin", "rm", &will]);
+    back_up_as_boss(peer, &backup);
+    let peer = &target.peers[0];
+    let reader = peer.add_user("ann", &[]);
+    peer.add_user("boss", &[]);
+    peer.does(&["restore", &backup]);
+    assert_eq!(read(peer, &reader, &will), 403);
+}
