@@ -130,13 +130,18 @@ impl Files {
 
     /// The permissions of a pin that only restricted files need. Blocks.
     fn access_to(&self, pin: &Pin) -> Result<Option<FolderAccess>> {
-        let mut access = None;
-        if !self.tree.shows(pin, &Viewer::Other)? {
-            self.tree.any_user(&pin.cid, |path| {
-                access = self.tree.access(&path)?;
-                Ok(self.principal.viewer.sees(access.as_ref()))
-            })?;
+        if self.tree.shows(pin, &Viewer::Other)? {
+            return Ok(None);
         }
+        if let Some(waiting) = self.tree.waiting_entry(pin, &self.principal.viewer)? {
+            return self.tree.access(&waiting);
+        }
+        // Without any entry, only a board may see the link.
+        let mut access = Some(FolderAccess::default());
+        self.tree.any_user(&pin.cid, |path| {
+            access = self.tree.access(&path)?;
+            Ok(self.principal.viewer.sees(access.as_ref()))
+        })?;
         Ok(access)
     }
 }

@@ -326,7 +326,7 @@ impl Tree {
                 || path.node.preview == Some(StoredCid(pin.cid));
             Ok(sees && (is_whole || !pin.name.is_empty()))
         })?;
-        Ok(is_shown || sees_some && sees_all || self.shows_waiting_entry(pin, viewer)?)
+        Ok(is_shown || sees_some && sees_all || self.waiting_entry(pin, viewer)?.is_some())
     }
 
     pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<EntryRecord>> {
@@ -451,17 +451,17 @@ impl Tree {
         Ok(!pin.has_open_claim())
     }
 
-    /// Whether `viewer` sees an entry of which this is the [waiting pin](Tree::waiting_pin).
-    fn shows_waiting_entry(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
+    /// A replaced entry that `viewer` sees, and whose folder was restricted afterwards. It is not among the pin's users.
+    pub fn waiting_entry(&self, pin: &Pin, viewer: &Viewer) -> Result<Option<NodePath>> {
         for id in pin.replacements().filter_map(|claim| claim.entry) {
             let Some(path) = self.path_to(id)?.filter(|path| path.area() == REMOVED) else { continue };
             if viewer.sees(self.access(&path)?.as_ref())
                 && self.waiting_pin(&path.node)? == Some(StoredCid(pin.cid))
             {
-                return Ok(true);
+                return Ok(Some(path));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Only a backup on a board has links, and the content of a link may have become private since it was made.
@@ -471,7 +471,7 @@ impl Tree {
         Ok(*viewer != Viewer::Board
             && !pin.has_open_claim_in(self)?
             && !self.any_user(&pin.cid, is_listed)?
-            && !self.shows_waiting_entry(pin, viewer)?)
+            && self.waiting_entry(pin, viewer)?.is_none())
     }
 
     fn is_exported(&self, pin: &Pin, viewer: &Viewer, has_links: bool) -> Result<bool> {

@@ -296,3 +296,22 @@ fn a_folder_from_outside_that_links_to_a_private_file_arrives_only_with_that_fil
     has_diary.store(true, Relaxed);
     board.wait_status(&folder, "pinned", 1);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_link_to_a_replaced_file_that_was_restricted_later_is_as_private_as_that_file() {
+    let cluster = Cluster::with(1, |_, config| open_to_users(config));
+    let peer = &cluster.peers[0];
+    let [owner, other] = ["boss", "ann"].map(|name| peer.add_user(name, &[]));
+    peer.does(&["mkdir", "own"]);
+    let old = peer.add_bytes("diary", SECRET, &["--into", "own"]);
+    let update = format!("POST /api/v0/pin/update?arg={old}&arg={}", cid_of(1));
+    assert_eq!(Login::default().status(peer.proxy(), &update), 200);
+    peer.runs(&format!("access own --owner boss --others none; share {old}"));
+    assert_eq!(
+        [&owner, &other].map(|user| user.status(peer.rest(), &format!("GET /ipfs/{old}"))),
+        [200, 403]
+    );
+    let sees_link = |user: &Login| user.ask(peer, "GET /links", "").1.contains(&old);
+    assert_eq!([&owner, &other].map(sees_link), [true, false]);
+}
