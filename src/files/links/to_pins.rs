@@ -136,12 +136,21 @@ impl Files {
         if let Some(waiting) = self.tree.waiting_entry(pin, &self.principal.viewer)? {
             return self.tree.access(&waiting);
         }
-        // Without any entry, only a board may see the link.
-        let mut access = Some(FolderAccess::default());
-        self.tree.any_user(&pin.cid, |path| {
-            access = self.tree.access(&path)?;
-            Ok(self.principal.viewer.sees(access.as_ref()))
+        let mut found = Vec::new();
+        let is_whole = self.tree.any_user(&pin.cid, |path| {
+            if path.remnant().is_some() {
+                return Ok(false);
+            }
+            let access = self.tree.access(&path)?;
+            let is_whole = path.node.content_and_preview().any(|cid| cid == pin.cid)
+                && self.principal.viewer.sees(access.as_ref());
+            if is_whole || !found.contains(&access) {
+                found.push(access);
+            }
+            Ok(is_whole)
         })?;
-        Ok(access)
+        // The link opens all of the pin, so only a board may see it if the parts have different readers, or no entries.
+        let is_known = is_whole || found.len() == 1;
+        Ok(found.pop().filter(|_| is_known).unwrap_or(Some(FolderAccess::default())))
     }
 }

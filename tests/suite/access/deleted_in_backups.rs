@@ -370,3 +370,15 @@ fn a_backup_over_the_network_opens_no_file_that_its_user_has_unpinned() {
     peer.does(&["restore", &backup]);
     assert_eq!(read(peer, &reader, &will), 403);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_link_to_a_pin_with_the_files_of_two_owners_is_shown_to_neither() {
+    let (cluster, _) = with_unpruned_folder("own");
+    let peer = &cluster.peers[0];
+    let owners = ["boss", "ann"].map(|name| peer.add_user(name, &[]));
+    let papers = peer.does(&["ls", "--cid", "own/papers"]);
+    peer.runs(&format!("access own --owner boss; mv own/papers/sub/will ann; share {papers}"));
+    let sees_link = |user: &Login| user.ask(peer, "GET /links", "").1.contains(&papers);
+    assert_eq!([&Login::default(), &owners[0], &owners[1]].map(sees_link), [true, false, false]);
+}
