@@ -17,6 +17,7 @@ mod access {
     mod later_restrictions;
     pub(crate) mod linking;
     mod links;
+    mod links_to_cids;
     mod model;
     mod replaced_folders;
     mod revoking;

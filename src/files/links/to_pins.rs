@@ -11,8 +11,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::types::{FolderAccess, LinkInfo};
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    ContentRef, Entry, EntryKind, EntrySetting, Lookup as _, Op, RemovalOrigin, StoredCid, Viewer, LINKED,
-    ROOT,
+    access_to_pin, ContentRef, Entry, EntryKind, EntrySetting, Op, RemovalOrigin, StoredCid, LINKED, ROOT,
 };
 use pinfold_state::{links, ClaimShare, Pin, PinMode, ShareLink};
 
@@ -61,6 +60,8 @@ impl Files {
         let cid =
             what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
         self.check_pin(cid).await?;
+        // A replaced file, or one that a restore has not brought back yet, has no entry to check.
+        self.check_cid(&cid)?;
         self.check_linked(cid, true).await?;
         let Some(pin) = self.service.local.find(&cid)? else {
             return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
@@ -118,39 +119,12 @@ impl Files {
     /// after its other claims end.
     async fn claiming(&self, link: &ShareLink, mut pin: Pin) -> Result<Vec<Op>> {
         link.check()?;
-        let files = self.clone();
-        let record = pin.clone();
-        let access = runtime::unblock(move || files.access_to(&record)).await?;
+        let (tree, record, viewer) = (self.tree.clone(), pin.clone(), self.principal.viewer.clone());
+        let access = runtime::unblock(move || access_to_pin(&tree, &record, &viewer)).await?;
         ClaimShare { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }
             .describe(&mut pin);
         let mut ops = self.claim_ops(&Pin { mode: PinMode::Recursive, ..pin })?;
         ops.push(Op::put(LINKED, entry_of(link, access), true)?);
         Ok(ops)
-    }
-
-    /// The permissions of a pin that only restricted files need. Blocks.
-    fn access_to(&self, pin: &Pin) -> Result<Option<FolderAccess>> {
-        if self.tree.shows(pin, &Viewer::Other)? {
-            return Ok(None);
-        }
-        if let Some(waiting) = self.tree.waiting_entry(pin, &self.principal.viewer)? {
-            return self.tree.access(&waiting);
-        }
-        let mut found = Vec::new();
-        let is_whole = self.tree.any_user(&pin.cid, |path| {
-            if path.remnant().is_some() {
-                return Ok(false);
-            }
-            let access = self.tree.access(&path)?;
-            let is_whole = path.node.content_and_preview().any(|cid| cid == pin.cid)
-                && self.principal.viewer.sees(access.as_ref());
-            if is_whole || !found.contains(&access) {
-                found.push(access);
-            }
-            Ok(is_whole)
-        })?;
-        // The link opens all of the pin, so only a board may see it if the parts have different readers, or no entries.
-        let is_known = is_whole || found.len() == 1;
-        Ok(found.pop().filter(|_| is_known).unwrap_or(Some(FolderAccess::default())))
     }
 }

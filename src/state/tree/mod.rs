@@ -13,6 +13,7 @@
 //! | `release` | giving an entry a pin of its own, and taking a full board's copy away |
 //! | `retention` | how long something stays in Removed |
 //! | `readers` | who may read it there |
+//! | `pin_readers` | who may read all of a pin |
 //! | `hidden_garbage` | what stays hidden after it was deleted for good |
 //! | `dormant` | the rights of a top-level folder while it is inside another |
 //! | `moves` | where entries were before they were moved |
@@ -67,6 +68,7 @@ mod marks;
 pub mod mirrors;
 mod model;
 mod moves;
+mod pin_readers;
 mod preview;
 mod private_successors;
 pub mod publicity;
@@ -104,6 +106,7 @@ pub use lineage::Lineage;
 pub use link::{LinkTarget, LinkTerms};
 pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
+pub use pin_readers::access_to_pin;
 pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
 pub use readers::{is_common, narrowed, opens_wider, returning_access};

@@ -78,6 +78,12 @@ impl NodePath {
         self.area() == ROOT && self.node.cid() == Some(*cid) && readers::is_common(self.access())
     }
 
+    /// Whether this entry, its preview or a folder around it has this CID.
+    pub fn has_all_of(&self, cid: &Cid) -> bool {
+        self.nodes().any(|node| node.cid() == Some(*cid))
+            || self.node.preview.is_some_and(|preview| preview.0 == *cid)
+    }
+
     /// The innermost replication setting, raised to what added entries along the path request as pins.
     pub fn copies(&self) -> Option<ReplicationFactors> {
         self.nodes().fold(None, |above, node| {

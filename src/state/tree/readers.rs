@@ -90,11 +90,11 @@ pub fn narrowed(then: Option<FolderAccess>, now: Option<&FolderAccess>) -> Optio
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Every permission over two users.
-    fn all() -> Vec<Option<FolderAccess>> {
+    pub(in crate::tree) fn all() -> Vec<Option<FolderAccess>> {
         let rights = [AccessLevel::None, AccessLevel::Read, AccessLevel::Write];
         let mut all = vec![None];
         for owner in [None, Some("ann"), Some("tim")] {

@@ -322,9 +322,7 @@ impl Tree {
             let sees = viewer.sees(self.access(&path)?.as_ref());
             sees_some |= sees;
             sees_all &= sees || ![ROOT, REMOVED].contains(&path.area()) || path.remnant().is_some();
-            let is_whole = path.nodes().any(|node| node.cid() == Some(pin.cid))
-                || path.node.preview == Some(StoredCid(pin.cid));
-            Ok(sees && (is_whole || !pin.name.is_empty()))
+            Ok(sees && (path.has_all_of(&pin.cid) || !pin.name.is_empty()))
         })?;
         Ok(is_shown || sees_some && sees_all || self.waiting_entry(pin, viewer)?.is_some())
     }
@@ -452,7 +450,7 @@ impl Tree {
     }
 
     /// A replaced entry that `viewer` sees, and whose folder was restricted afterwards. It is not among the pin's users.
-    pub fn waiting_entry(&self, pin: &Pin, viewer: &Viewer) -> Result<Option<NodePath>> {
+    pub(super) fn waiting_entry(&self, pin: &Pin, viewer: &Viewer) -> Result<Option<NodePath>> {
         for id in pin.replacements().filter_map(|claim| claim.entry) {
             let Some(path) = self.path_to(id)?.filter(|path| path.area() == REMOVED) else { continue };
             if viewer.sees(self.access(&path)?.as_ref())

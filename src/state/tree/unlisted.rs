@@ -47,17 +47,23 @@ impl UnlistedFiles {
         if let Some(known) = self.hides_anything {
             return Ok(known);
         }
-        let mut hides = !hidden_garbage::is_empty(&self.tree)?;
-        let mut tops = self.tree.list(ROOT).chain(self.tree.list(REMOVED));
-        while !hides {
-            let Some((_, top)) = tops.next().transpose()? else { break };
-            let access = top
-                .origin
-                .as_ref()
-                .map_or(Ok(top.access().cloned()), |origin| self.tree.access_at(origin))?;
-            let is_unpinned = top.terms.claim.is_unpinned() && !is_common(access.as_ref());
-            hides = top.size > 0 && (is_unpinned || !self.viewer.sees(access.as_ref()));
-        }
-        Ok(*self.hides_anything.insert(hides))
+        Ok(*self.hides_anything.insert(hides_anything(&self.tree, &self.viewer)?))
     }
+}
+
+/// Whether the cluster has any content that `viewer` may not read, or private content that was deleted or unpinned. Blocks.
+pub(super) fn hides_anything(tree: &Tree, viewer: &Viewer) -> Result<bool> {
+    if !hidden_garbage::is_empty(tree)? {
+        return Ok(true);
+    }
+    for top in tree.list(ROOT).chain(tree.list(REMOVED)) {
+        let (_, top) = top?;
+        let access =
+            top.origin.as_ref().map_or(Ok(top.access().cloned()), |origin| tree.access_at(origin))?;
+        let is_unpinned = top.terms.claim.is_unpinned() && !is_common(access.as_ref());
+        if top.size > 0 && (is_unpinned || !viewer.sees(access.as_ref())) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -7,7 +7,8 @@ use crate::support::cluster::{cid_of, ok, Cluster, Peer};
 use crate::support::logins::{opened, Login, PASSWORD};
 use serde_json::Value;
 
-const FILES: [(&str, &str); 2] = [("letter", "hi"), ("sub/will", "all that I have goes to my cat")];
+pub(super) const FILES: [(&str, &str); 2] =
+    [("letter", "hi"), ("sub/will", "all that I have goes to my cat")];
 
 fn with_split_batches() -> Cluster {
     let mut cluster = opened();
@@ -17,7 +18,7 @@ fn with_split_batches() -> Cluster {
 
 /// A cluster with the private folder `own`, and an added folder in `place` whose pin an unfinished restore keeps from
 /// being pruned. Also returns the CID of the second file.
-fn with_unpruned_folder(place: &str) -> (Cluster, String) {
+pub(super) fn with_unpruned_folder(place: &str) -> (Cluster, String) {
     let (first, cluster) = (opened(), with_split_batches());
     let (peer, backup) = (&first.peers[0], first.local("backup", &[]));
     hide_file(peer);
@@ -369,16 +370,4 @@ fn a_backup_over_the_network_opens_no_file_that_its_user_has_unpinned() {
     peer.add_user("boss", &[]);
     peer.does(&["restore", &backup]);
     assert_eq!(read(peer, &reader, &will), 403);
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn a_link_to_a_pin_with_the_files_of_two_owners_is_shown_to_neither() {
-    let (cluster, _) = with_unpruned_folder("own");
-    let peer = &cluster.peers[0];
-    let owners = ["boss", "ann"].map(|name| peer.add_user(name, &[]));
-    let papers = peer.does(&["ls", "--cid", "own/papers"]);
-    peer.runs(&format!("access own --owner boss; mv own/papers/sub/will ann; share {papers}"));
-    let sees_link = |user: &Login| user.ask(peer, "GET /links", "").1.contains(&papers);
-    assert_eq!([&Login::default(), &owners[0], &owners[1]].map(sees_link), [true, false, false]);
 }
