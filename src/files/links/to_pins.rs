@@ -2,6 +2,7 @@
 //! reads none of it.
 
 use crate::{compat, Files, LinkOptions};
+use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
@@ -10,8 +11,10 @@ use pinfold_base::input::raw;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{FolderAccess, LinkInfo};
 use pinfold_base::{random, runtime};
+use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{
-    access_to_pin, ContentRef, Entry, EntryKind, EntrySetting, Op, RemovalOrigin, StoredCid, LINKED, ROOT,
+    access_to_pin, ContentRef, Entry, EntryKind, EntrySetting, NodePath, Op, RemovalOrigin, StoredCid,
+    Viewer, LINKED, ROOT,
 };
 use pinfold_state::{links, ClaimShare, Pin, PinMode, ShareLink};
 
@@ -59,13 +62,11 @@ impl Files {
         }
         let cid =
             what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
-        self.check_pin(cid).await?;
-        // A replaced file, or one that a restore has not brought back yet, has no entry to check.
-        self.check_cid(&cid)?;
-        self.check_linked(cid, true).await?;
+        self.check_sharing(cid).await?;
         let Some(pin) = self.service.local.find(&cid)? else {
             return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
         };
+        self.check_deepening(&pin).await?;
         let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
         let made = self.service.local.corrected_time().await.trunc();
         let link = ShareLink {
@@ -93,6 +94,41 @@ impl Files {
             password: options.has_password,
             ..self.service.shown_link(&link)?
         })
+    }
+
+    /// Refuses a CID unless the caller may change all of its files, and read all of its content.
+    async fn check_sharing(&self, cid: Cid) -> Result<()> {
+        if self.principal.viewer == Viewer::Board {
+            return Ok(());
+        }
+        self.service.local.consensus().majority().await?;
+        let files = self.clone();
+        runtime::unblock(move || {
+            // Another link to the CID may be restricted only as a precaution.
+            let is_no_link = |path: &NodePath| !matches!(path.node.body, EntryKind::Pinned { .. });
+            if files.check_entries_where(&cid, is_no_link)? {
+                return Ok(());
+            }
+            // A replaced file, or one that a restore has not brought back yet, has no entry to check.
+            files.check_cid(&cid)
+        })
+        .await?;
+        self.check_linked(cid, true).await
+    }
+
+    /// A link makes a direct pin recursive for good, and every user may read all of a recursive plain pin.
+    async fn check_deepening(&self, pin: &Pin) -> Result<()> {
+        if pin.mode == PinMode::Recursive {
+            return Ok(());
+        }
+        match self.service.view(Principal::admin(Viewer::Other)).check_linked(pin.cid, true).await {
+            Err(error) if error.kind() == Kind::Forbidden => Err(Error::forbidden(format!(
+                "a link would make the direct pin of {} recursive, and so open private files to all users: share \
+                 the files by their paths",
+                pin.cid
+            ))),
+            checked => checked,
+        }
     }
 
     /// Turns the links of earlier releases into entries with the same addresses. Links whose pin is gone are

@@ -30,19 +30,27 @@ impl Files {
 
     /// Refuses if a pin keeps a file that the viewer may not change. Blocks.
     fn check_entries(&self, cid: &Cid) -> Result<()> {
+        self.check_entries_where(cid, |_| true).map(drop)
+    }
+
+    /// The same for the entries that `counts` accepts. Returns whether it has checked any. Blocks.
+    pub(crate) fn check_entries_where(&self, cid: &Cid, counts: fn(&NodePath) -> bool) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
-            return Ok(());
+            return Ok(false);
         }
+        let mut has_checked = false;
         for cid in crate::rights::access::forms_of(cid) {
             if self.tree.any_user(&cid, |path| {
-                Ok(path.area() != DISCARDED && path.remnant().is_none() && !self.is_permitted(&path)?)
+                let is_checked = path.area() != DISCARDED && path.remnant().is_none() && counts(&path);
+                has_checked |= is_checked;
+                Ok(is_checked && !self.is_permitted(&path)?)
             })? {
                 return Err(Error::forbidden(format!(
                     "{cid} is in a folder that you may not change: use the path of your own file"
                 )));
             }
         }
-        Ok(())
+        Ok(has_checked)
     }
 
     /// Catches up with a majority, then runs `check_entries` off the executor.

@@ -121,9 +121,8 @@ fn a_deleted_common_file_restricts_a_link_only_if_something_is_private() {
     peer.wait_rounds("tree-update", 3);
     assert_eq!(home.share(&papers), [true, true]);
     peer.add_bytes("diary", "private", &["--into", "ann"]);
-    for _ in 0..2 {
-        assert_eq!(home.share_as(&home.admins[0], &papers), [true, false]);
-    }
+    assert_eq!(home.share_as(&home.admins[0], &papers), [true, false]);
+    assert_eq!(home.share_as(&home.admins[1], &papers), [false, true]);
 }
 
 #[test]
@@ -139,4 +138,30 @@ fn an_admin_cannot_share_a_replaced_file_that_was_restricted_later() {
     let body = json!({ "path": old }).to_string();
     assert_eq!(home.admins[1].ask(peer, "POST /links", &body).0, 403);
     assert_eq!(home.share_as(&home.admins[0], &old), [true, false]);
+    assert_eq!(home.admins[1].ask(peer, "POST /links", &body).0, 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_link_does_not_open_private_files_through_a_direct_pin() {
+    let home = Household::of(opened());
+    let peer = home.peer();
+    peer.does(&["add", "-r", "--into", "boss", &home.cluster.local("papers", &FILES)]);
+    peer.does(&["add", "-r", &home.cluster.local("letters", &[("sub/note", "common")])]);
+    let [private, common] = ["boss/papers/sub", "letters/sub"].map(|path| peer.does(&["ls", "--cid", path]));
+    peer.runs(&format!("pin add --mode direct {private}; pin add --mode direct {common}"));
+    peer.refuses(&["share", &private], "direct pin");
+    assert_eq!(home.admins[1].status(peer.rest(), &format!("GET /ipfs/{private}/will")), 403);
+    assert_eq!(home.share(&common), [true, true]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_admin_can_share_by_cid_what_a_removed_user_has_left() {
+    let home = Household::of(opened());
+    let peer = home.peer();
+    peer.add_user("tim", &["--role", "member"]);
+    let diary = peer.add_bytes("diary", "private", &["--into", "tim"]);
+    peer.runs("user rm tim");
+    assert_eq!(home.share_as(&home.admins[1], &diary), [true, true]);
 }
