@@ -13,8 +13,8 @@ use pinfold_base::types::{FolderAccess, LinkInfo};
 use pinfold_base::{random, runtime};
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{
-    access_to_pin, ContentRef, Entry, EntryKind, EntrySetting, NodePath, Op, RemovalOrigin, StoredCid,
-    Viewer, LINKED, ROOT,
+    access_to_pin, ContentRef, Entry, EntryKind, EntrySetting, Op, RemovalOrigin, StoredCid, Viewer, LINKED,
+    ROOT,
 };
 use pinfold_state::{links, ClaimShare, Pin, PinMode, ShareLink};
 
@@ -104,9 +104,8 @@ impl Files {
         self.service.local.consensus().majority().await?;
         let files = self.clone();
         runtime::unblock(move || {
-            // Another link to the CID may be restricted only as a precaution.
-            let is_no_link = |path: &NodePath| !matches!(path.node.body, EntryKind::Pinned { .. });
-            if files.check_entries_where(&cid, is_no_link)? {
+            // Any file outweighs other links, since the content is checked below.
+            if files.check_entries_and_links(&cid, |_, _| true)? {
                 return Ok(());
             }
             // A replaced file, or one that a restore has not brought back yet, has no entry to check.

@@ -12,7 +12,8 @@ use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::pins::update::keep_later_expiry;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::{
-    AddedClaim, Claim, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED, ROOT,
+    AddedClaim, Claim, EntryKind, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED,
+    REMOVED, ROOT,
 };
 use pinfold_state::{mark_in, ClaimShares, Pin, PinMode, PinRequest, RequestId};
 
@@ -30,21 +31,34 @@ impl Files {
 
     /// Refuses if a pin keeps a file that the viewer may not change. Blocks.
     fn check_entries(&self, cid: &Cid) -> Result<()> {
-        self.check_entries_where(cid, |_| true).map(drop)
+        self.check_entries_and_links(cid, NodePath::has_all_of).map(drop)
     }
 
-    /// The same for the entries that `counts` accepts. Returns whether it has checked any. Blocks.
-    pub(crate) fn check_entries_where(&self, cid: &Cid, counts: fn(&NodePath) -> bool) -> Result<bool> {
+    /// The same, and returns whether any entry has been checked. A link to the CID may be restricted only as a precaution,
+    /// so it does not count beside a file or folder for which `outweighs_links` holds. Blocks.
+    pub(crate) fn check_entries_and_links(
+        &self,
+        cid: &Cid,
+        outweighs_links: fn(&NodePath, &Cid) -> bool,
+    ) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
         let mut has_checked = false;
         for cid in crate::rights::access::forms_of(cid) {
-            if self.tree.any_user(&cid, |path| {
-                let is_checked = path.area() != DISCARDED && path.remnant().is_none() && counts(&path);
-                has_checked |= is_checked;
-                Ok(is_checked && !self.is_permitted(&path)?)
-            })? {
+            let (mut has_forbidden_link, mut ignores_links) = (false, false);
+            let has_forbidden_file = self.tree.any_user(&cid, |path| {
+                if path.area() == DISCARDED || path.remnant().is_some() {
+                    return Ok(false);
+                }
+                has_checked = true;
+                ignores_links |= [ROOT, REMOVED].contains(&path.area()) && outweighs_links(&path, &cid);
+                let is_forbidden = !self.is_permitted(&path)?;
+                let is_link = matches!(path.node.body, EntryKind::Pinned { .. });
+                has_forbidden_link |= is_forbidden && is_link;
+                Ok(is_forbidden && !is_link)
+            })?;
+            if has_forbidden_file || has_forbidden_link && !ignores_links {
                 return Err(Error::forbidden(format!(
                     "{cid} is in a folder that you may not change: use the path of your own file"
                 )));

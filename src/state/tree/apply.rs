@@ -151,6 +151,7 @@ impl<'d> TreeEditor<'d> {
             Op::Discard(what) => {
                 let path = self.expect_unchanged(what)?;
                 self.note_discard(&path)?;
+                self.announce_if_link(&path.node);
                 let node = self.detach(path)?;
                 self.attach(Node { folder: DISCARDED, ..node }, false)
             }

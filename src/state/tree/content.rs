@@ -162,10 +162,19 @@ impl TreeEditor<'_> {
             if let Some(id) = done {
                 let path = self.indexed(id)?;
                 self.hide_if_restricted(&path)?;
+                self.announce_if_link(&path.node);
                 self.delete(path)?;
             }
         }
         Ok(())
+    }
+
+    /// The end of a share link can change what is public, although the record of its pin stays the same.
+    pub(super) fn announce_if_link(&mut self, node: &Node) {
+        let is_link = node.folder == LINKED || node.terms.link.is_some();
+        if is_link && self.events.last() != Some(&Event::TrustChanged) {
+            self.events.push(Event::TrustChanged);
+        }
     }
 
     pub(super) fn erase(&mut self, cid: &Cid) -> ApplyResult<()> {

@@ -165,3 +165,27 @@ fn an_admin_can_share_by_cid_what_a_removed_user_has_left() {
     peer.runs("user rm tim");
     assert_eq!(home.share_as(&home.admins[1], &diary), [true, true]);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_former_reader_cannot_renew_a_link_to_a_deleted_file() {
+    let home = Household::of(opened());
+    let peer = home.peer();
+    peer.runs("mkdir own; access own --owner boss --read ann");
+    let diary = peer.add_bytes("diary", "private", &["--cid-version=1", "--into", "own"]);
+    home.share_as(&home.admins[0], &diary);
+    peer.runs("access own --remove ann; rm own/diary; removed --empty");
+    peer.wait_rounds("tree-update", 3);
+    assert_eq!(home.admins[1].ask(peer, "POST /links", &json!({ "path": diary }).to_string()).0, 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_link_that_is_hidden_as_a_precaution_keeps_no_admin_from_marking_a_common_folder() {
+    let home = Household::of(with_unpruned_folder("zoo").0);
+    let peer = home.peer();
+    let papers = peer.does(&["ls", "--cid", "zoo/papers"]);
+    assert_eq!(home.share(&papers), [false, false]);
+    let marking = format!("POST /pins/{papers}?meta-pinfold.public=false");
+    assert_eq!(home.admins[1].ask(peer, &marking, "").0, 200);
+}
