@@ -293,8 +293,10 @@ impl Proxy {
             InterceptedCall::Add => self.add(call).await,
             InterceptedCall::RepoStat => self.repo_stat(&call).await,
             InterceptedCall::RepoGc => self.repo_gc(&call).await,
-            InterceptedCall::BlockPut | InterceptedCall::DagPut if call.query.flag("pin", false)? => {
-                Box::pin(self.put(call)).await
+            kind @ (InterceptedCall::BlockPut | InterceptedCall::DagPut)
+                if call.query.flag("pin", false)? =>
+            {
+                Box::pin(self.put(call, kind)).await
             }
             InterceptedCall::DagImport
                 if call.query.flag("pin-roots", true)? && !call.query.flag("local-only", false)? =>

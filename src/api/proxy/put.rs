@@ -3,13 +3,13 @@
 //! The IPFS side is told not to pin (its own pins are not the cluster's), and every CID that its answer names
 //! is pinned in the cluster before the line goes on to the client.
 
-use super::{responses, Proxy, ProxyBackend, ProxyCall};
+use super::{responses, InterceptedCall, Proxy, ProxyBackend, ProxyCall};
 use crate::http::stream::{ndjson, written, OnSuccess};
 use crate::http::{Response, ResponseBody};
 use crate::rest::add::WarningHeaders;
 use bytes::{Buf, BytesMut};
 use futures::stream::{self, BoxStream};
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt as _};
 use http_body_util::BodyExt;
 use hyper::header::{HeaderValue, CONTENT_TYPE};
 use hyper::{StatusCode, Uri};
@@ -17,13 +17,13 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content;
 use pinfold_base::types::PinMode;
 use pinfold_files::PinView;
-use serde_json::Value;
+use serde_json::{json, Value};
 
 /// Longest line of the IPFS side's answer, bytes.
 const MAX_LINE: usize = 64 << 10;
 
 impl Proxy {
-    pub(super) async fn put(&self, call: ProxyCall) -> Result<Response> {
+    pub(super) async fn put(&self, call: ProxyCall, kind: InterceptedCall) -> Result<Response> {
         let files = self.files(&call);
         let pins = files.pins()?;
         let gc_guard = match &self.origin {
@@ -43,8 +43,12 @@ impl Proxy {
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
+        let mut stored = JsonLines::of(response.into_body()).into_stream();
+        if kind == InterceptedCall::DagPut && matches!(self.origin, ProxyBackend::Kubo(..)) {
+            stored = after_commit(stored).await?;
+        }
         let warnings = WarningHeaders::default();
-        let lines = pinned(pins, warnings.clone(), gc_guard, response.into_body());
+        let lines = pinned(pins, warnings.clone(), gc_guard, stored);
         if text_option.is_some() {
             let mut response = responses::streamed(written(lines, append_cid, OnSuccess::NoTrailer).await?);
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
@@ -64,24 +68,28 @@ pub(super) fn with_option(uri: &Uri, name: &str, value: &str) -> Result<Uri> {
     text.parse().map_err(|e| Error::invalid(format!("{text:?} is not a valid request: {e}")))
 }
 
+/// Waits for the end of Kubo's answer to `dag/put`. Kubo names each block before it stores them all in one batch, and
+/// drops that batch after an error.
+async fn after_commit(lines: BoxStream<'static, Result<Value>>) -> Result<BoxStream<'static, Result<Value>>> {
+    let cids: Vec<String> = lines.map(|line| cid_in(&line?).map(str::to_owned)).try_collect().await?;
+    Ok(stream::iter(cids).map(|cid| Ok(json!({ "Cid": { "/": cid } }))).boxed())
+}
+
 /// Relays each response line once its CID is pinned. Meanwhile, `gc_guard` holds off garbage collection.
 fn pinned(
     pins: PinView,
     warnings: WarningHeaders,
     gc_guard: impl Send + 'static,
-    body: ResponseBody,
+    stored: BoxStream<'static, Result<Value>>,
 ) -> BoxStream<'static, Result<Value>> {
-    let reader = JsonLines::of(body);
-    stream::unfold(Some((reader, pins, warnings, gc_guard)), |state| async move {
-        let (mut reader, pins, warnings, gc_guard) = state?;
-        let line = match reader.next().await {
-            Ok(None) => return None,
-            Ok(Some(line)) => pin_named(&pins, &warnings, line).await,
-            Err(error) => Err(error),
-        };
-        let next = line.is_ok().then_some((reader, pins, warnings, gc_guard));
-        Some((line, next))
-    })
+    stream::try_unfold(
+        (stored, pins, warnings, gc_guard),
+        |(mut stored, pins, warnings, gc_guard)| async move {
+            let Some(line) = stored.try_next().await? else { return Ok(None) };
+            let line = pin_named(&pins, &warnings, line).await?;
+            Ok(Some((line, (stored, pins, warnings, gc_guard))))
+        },
+    )
     .boxed()
 }
 
@@ -112,6 +120,11 @@ pub(super) struct JsonLines {
 impl JsonLines {
     pub(super) fn of(body: ResponseBody) -> JsonLines {
         JsonLines { body: Some(body), buffer: BytesMut::new() }
+    }
+
+    fn into_stream(self) -> BoxStream<'static, Result<Value>> {
+        stream::try_unfold(self, |mut lines| async move { Ok(lines.next().await?.map(|line| (line, lines))) })
+            .boxed()
     }
 
     /// The next value; `None` when the body has ended without an error.

@@ -48,6 +48,31 @@ fn memory(peer: &Peer, line: &str) -> u64 {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn values_are_pinned_only_after_kubo_has_stored_their_batch() {
+    let Some(fold) = Proxied::of(1) else { return };
+    let peer = fold.peer(0);
+    let write = |text: &str| {
+        let path = fold.cluster.folder.path().join(text);
+        std::fs::write(&path, text).expect("file");
+        path.to_str().expect("UTF-8").to_owned()
+    };
+    let values: Vec<String> = (0..40).map(|number| write(&number.to_string())).collect();
+    let put: Vec<&str> =
+        ["dag", "put", "--pin"].into_iter().chain(values.iter().map(String::as_str)).collect();
+
+    // Kubo names the values before the one that it refuses, but does not store them.
+    let garbage = write("garbage");
+    let words = ipfs_fails(peer, &[&put[..], &[&garbage]].concat());
+    assert!(!words.contains("block/get"), "{words}");
+    assert_eq!(peer.pinned_cids().len(), 0);
+
+    let named = ipfs_ok(peer, &put);
+    let pinned = peer.pinned_cids();
+    assert_eq!(named.lines().filter(|cid| pinned.contains(&(*cid).to_string())).count(), values.len());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_ipfs_command_works_through_the_proxy() {
     let Some(fold) = Proxied::of(2) else { return };
     let (peer, kubos) = (fold.peer(0), &fold.kubos);
