@@ -58,9 +58,15 @@ impl Files {
                 has_forbidden_link |= is_forbidden && is_link;
                 Ok(is_forbidden && !is_link)
             })?;
-            if has_forbidden_file || has_forbidden_link && !ignores_links {
+            if has_forbidden_file {
                 return Err(Error::forbidden(format!(
                     "{cid} is in a folder that you may not change: use the path of your own file"
+                )));
+            }
+            if has_forbidden_link && !ignores_links {
+                return Err(Error::forbidden(format!(
+                    "{cid} has a share link that you may not change: use the path of your own file, or a command on a \
+                     board"
                 )));
             }
         }

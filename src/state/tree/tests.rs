@@ -2,6 +2,7 @@ pub(crate) mod claims;
 mod direct_pins;
 mod export;
 mod hidden_garbage;
+mod pin_readers;
 mod unfinished_folders;
 
 use super::transfer::records_in;

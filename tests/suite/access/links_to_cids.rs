@@ -56,7 +56,9 @@ fn one_common_file_does_not_make_a_link_to_a_private_folder_common() {
     home.peer().runs("mv zoo/papers boss; removed --empty");
     assert_eq!(home.share(&papers), [true, false]);
     home.peer().runs("mv boss/papers/sub/will zoo");
-    assert_eq!(home.share(&papers), [true, false]);
+    // The leader gives the private file a pin of its own, so the folder's pin has a file without an entry.
+    home.peer().wait_rounds("tree-update", 3);
+    assert_eq!(home.share(&papers), [false, false]);
     assert_eq!(home.share_as(&home.admins[0], &papers), [true, false]);
 }
 
@@ -78,7 +80,8 @@ fn a_link_takes_no_readers_from_an_earlier_one() {
         let papers = home.add_papers();
         home.peer().does(&["share", if by_path { "zoo/papers" } else { &papers }]);
         home.peer().runs("mv zoo/papers/sub/will boss");
-        assert_eq!(home.share(&papers), [true, false], "{by_path}");
+        home.peer().wait_rounds("tree-update", 3);
+        assert_eq!(home.share(&papers), [false, false], "{by_path}");
     }
 }
 
