@@ -21,6 +21,8 @@ use serde_json::{json, Value};
 
 /// Longest line of the IPFS side's answer, bytes.
 const MAX_LINE: usize = 64 << 10;
+/// Most values in one `dag/put` beside Kubo, since their CIDs wait in memory.
+const MAX_VALUES: usize = 100_000;
 
 impl Proxy {
     pub(super) async fn put(&self, call: ProxyCall, kind: InterceptedCall) -> Result<Response> {
@@ -71,7 +73,13 @@ pub(super) fn with_option(uri: &Uri, name: &str, value: &str) -> Result<Uri> {
 /// Waits for the end of Kubo's answer to `dag/put`. Kubo names each block before it stores them all in one batch, and
 /// drops that batch after an error.
 async fn after_commit(lines: BoxStream<'static, Result<Value>>) -> Result<BoxStream<'static, Result<Value>>> {
-    let cids: Vec<String> = lines.map(|line| cid_in(&line?).map(str::to_owned)).try_collect().await?;
+    let named = lines.take(MAX_VALUES + 1).map(|line| cid_in(&line?).map(str::to_owned));
+    let cids: Vec<String> = named.try_collect().await?;
+    if cids.len() > MAX_VALUES {
+        return Err(Error::too_large(format!(
+            "dag put --pin got more than {MAX_VALUES} values, and has pinned none: send fewer at a time"
+        )));
+    }
     Ok(stream::iter(cids).map(|cid| Ok(json!({ "Cid": { "/": cid } }))).boxed())
 }
 
@@ -185,6 +193,17 @@ mod tests {
         assert_eq!(told("/api/v0/block/put?pin=true"), "/api/v0/block/put?pin=false");
         assert_eq!(told("/api/v0/block/put?pin&pinned=1"), "/api/v0/block/put?pinned=1&pin=false");
         assert_eq!(told("/api/v0/dag/put?a=1&pin=1&b=pin"), "/api/v0/dag/put?a=1&b=pin&pin=false");
+    }
+
+    #[test]
+    fn a_batch_above_the_limit_is_refused_without_waiting_for_its_end() {
+        let lines = |count| stream::repeat(Ok(json!({ "Cid": { "/": "bafkqaaa" } }))).take(count);
+        let all = block_on(async {
+            after_commit(lines(MAX_VALUES).boxed()).await.expect("accepted").count().await
+        });
+        assert_eq!(all, MAX_VALUES);
+        let refused = block_on(after_commit(lines(MAX_VALUES + 1).chain(stream::pending()).boxed()));
+        assert_eq!(refused.err().map(|error| error.kind()), Some(pinfold_base::Kind::TooLarge));
     }
 
     #[test]

@@ -65,8 +65,8 @@ impl Files {
             }
             if has_forbidden_link && !ignores_links {
                 return Err(Error::forbidden(format!(
-                    "{cid} has a share link that you may not change: use the path of your own file, or a command on a \
-                     board"
+                    "{cid} has a share link that you may not change: use the path of your own file, or end that link \
+                     with `pinfold share rm`"
                 )));
             }
         }

@@ -73,6 +73,33 @@ fn values_are_pinned_only_after_kubo_has_stored_their_batch() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn values_that_kubo_has_collected_during_their_upload_are_not_reported_as_pinned() {
+    let Some(fold) = Proxied::of(1) else { return };
+    let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let part =
+        |number: u32| format!("--b\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\n{number}\r\n");
+    let (first, rest) = ((0..300).map(part).collect::<String>(), part(300) + "--b--\r\n");
+    let mut upload = TcpStream::connect(peer.proxy()).expect("a connection");
+    write!(
+        upload,
+        "POST /api/v0/dag/put?pin=true HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\
+         Content-Type: multipart/form-data; boundary=b\r\nContent-Length: {}\r\n\r\n{first}",
+        first.len() + rest.len()
+    )
+    .expect("sent");
+    support::files::becomes(true, || kubo.ok(&["refs", "local"]).lines().count() > 100);
+    kubo.ok(&["repo", "gc"]);
+    upload.write_all(rest.as_bytes()).expect("sent");
+    let mut answer = String::new();
+    upload.read_to_string(&mut answer).expect("an answer");
+    assert!(answer.contains("not found locally"), "{answer}");
+    for cid in peer.pinned_cids() {
+        kubo.ok(&["block", "stat", "--offline", &cid]);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_ipfs_command_works_through_the_proxy() {
     let Some(fold) = Proxied::of(2) else { return };
     let (peer, kubos) = (fold.peer(0), &fold.kubos);

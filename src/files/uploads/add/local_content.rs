@@ -3,7 +3,7 @@
 use super::BlockUpload;
 use crate::FileService;
 use cid::Cid;
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_ipfs::copy_dag;
 use pinfold_peer::pins::options::PinOptions;
@@ -19,6 +19,7 @@ impl FileService {
         self.local.check_writable()?;
         let mut options = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
         if self.local.holder_ids().len() < 2 {
+            self.check_kubo_has(&cid).await?;
             return self.pins.pin(cid, self.pins.options_of(&cid, options)?).await.map(|_| None);
         }
         if let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.allocations.is_empty()) {
@@ -30,10 +31,8 @@ impl FileService {
         };
         let mut upload = BlockUpload::from_here(self, planned).await?;
         match copy_dag(&*self.local.ipfs.block_reader(false)?, cid, uploaded, upload.sink()).await {
-            // Kubo takes codecs, hashes, sizes and depths that we cannot read. The other holders fetch those.
-            Err(error)
-                if self.local.ipfs.embedded().is_none()
-                    && matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt) => {}
+            // The other holders fetch such content.
+            Err(error) if self.local.ipfs.embedded().is_none() && is_unsupported(&error) => {}
             copied => copied?,
         }
         let (placed, pending) = upload.finish(cid).await?;
@@ -43,4 +42,20 @@ impl FileService {
         pending.done();
         Ok(shortfall)
     }
+
+    /// A collection that is started on Kubo itself does not wait for an upload.
+    async fn check_kubo_has(&self, cid: &Cid) -> Result<()> {
+        if self.local.ipfs.embedded().is_some() {
+            return Ok(());
+        }
+        match self.local.ipfs.block_reader(false)?.get(cid).await {
+            Err(error) if is_unsupported(&error) => Ok(()),
+            read => read.map(drop),
+        }
+    }
+}
+
+/// Kubo takes codecs, hashes, sizes and depths that we cannot read.
+fn is_unsupported(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt)
 }
