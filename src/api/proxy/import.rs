@@ -24,6 +24,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_files::PinView;
 use pinfold_ipfs::car;
+use pinfold_ipfs::unixfs::hash::RAW;
 use serde_json::Value;
 use smol::lock::RwLockReadGuardArc;
 use std::sync::Arc;
@@ -118,7 +119,9 @@ impl DagImport {
 
 /// Pins a root in the cluster, if the daemon has all of it.
 async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<Option<Shortfall>> {
-    let response = kubo.post(format!("/api/v0/dag/stat?arg={root}&progress=false&offline=true")).await?;
+    // Kubo's `dag/stat` fails for a DAG of no bytes, such as an empty file. A raw block has no links to follow.
+    let command = if root.codec() == RAW { "block/stat?" } else { "dag/stat?progress=false&" };
+    let response = kubo.post(format!("/api/v0/{command}arg={root}&offline=true")).await?;
     let whole = response.status() == StatusCode::OK;
     let mut lines = JsonLines::of(response.into_body());
     while let Some(upstream) = lines.next().await? {

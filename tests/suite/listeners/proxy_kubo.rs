@@ -276,6 +276,25 @@ fn an_imported_archive_is_pinned_by_the_cluster() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
+fn the_archive_of_an_empty_file_is_pinned_but_a_missing_raw_root_is_not() {
+    let Some(fold) = Proxied::of(1) else { return };
+    let peer = fold.peer(0);
+    let import = |root: &str, has_block: bool| {
+        let (cid, file) = (root.parse().expect("a CID"), fold.cluster.path("raw.car"));
+        let section = if has_block { car::section_head(&cid, 0) } else { Vec::new() };
+        std::fs::write(&file, [car::header(&[cid]), section].concat()).expect("archive");
+        let output = ipfs(peer, &["dag", "import", file.to_str().expect("UTF-8")]).output().expect("ipfs");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    let empty = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
+    assert_eq!(import(empty, true), format!("Pinned root\t{empty}\tsuccess\n"));
+    let refusal = import("bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e", false);
+    assert!(refusal.contains("FAILED") && refusal.contains("not found locally"), "{refusal}");
+    assert_eq!(peer.pinned_cids(), [empty]);
+}
+
+#[test]
 fn errors_travel_with_their_text() {
     let Some(fold) = Proxied::with(1, |_, config| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into();
