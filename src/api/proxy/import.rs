@@ -24,7 +24,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_files::PinView;
 use pinfold_ipfs::car;
-use pinfold_ipfs::unixfs::hash::RAW;
+use pinfold_ipfs::unixfs::hash;
 use serde_json::Value;
 use smol::lock::RwLockReadGuardArc;
 use std::sync::Arc;
@@ -119,8 +119,9 @@ impl DagImport {
 
 /// Pins a root in the cluster, if the daemon has all of it.
 async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<Option<Shortfall>> {
-    // Kubo's `dag/stat` fails for a DAG of no bytes, such as an empty file. A raw block has no links to follow.
-    let command = if root.codec() == RAW { "block/stat?" } else { "dag/stat?progress=false&" };
+    // Kubo's `dag/stat` fails for a DAG of no bytes, such as an empty file.
+    let is_empty = hash::matches(root.hash(), b"") == Ok(true);
+    let command = if is_empty { "block/stat?" } else { "dag/stat?progress=false&" };
     let response = kubo.post(format!("/api/v0/{command}arg={root}&offline=true")).await?;
     let whole = response.status() == StatusCode::OK;
     let mut lines = JsonLines::of(response.into_body());

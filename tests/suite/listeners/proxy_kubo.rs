@@ -292,6 +292,30 @@ fn the_archive_of_an_empty_file_is_pinned_but_a_missing_raw_root_is_not() {
     let refusal = import("bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e", false);
     assert!(refusal.contains("FAILED") && refusal.contains("not found locally"), "{refusal}");
     assert_eq!(peer.pinned_cids(), [empty]);
+    let as_node = "bafybeihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
+    assert_eq!(import(as_node, true), format!("Pinned root\t{as_node}\tsuccess\n"));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_block_that_kubo_keeps_damaged_is_not_reported_as_pinned() {
+    for boards in [1, 2] {
+        let Some(fold) = Proxied::of(boards) else { return };
+        let (peer, kubo, path) = (fold.peer(0), &fold.kubos[0], fold.cluster.path("block"));
+        std::fs::write(&path, "intact").expect("file");
+        let put = ["block", "put", "--pin", path.to_str().expect("UTF-8")];
+        let cid = kubo.ok(&["block", "put", put[3]]);
+        let shards = std::fs::read_dir(kubo.folder().join("blocks")).expect("Kubo's blocks");
+        let files = shards.flat_map(|shard| std::fs::read_dir(shard.expect("a shard").path())).flatten();
+        let mut paths = files.map(|file| file.expect("a block").path());
+        let stored = paths.find(|path| std::fs::read(path).is_ok_and(|data| data == b"intact"));
+        std::fs::write(stored.expect("the block"), "broken").expect("damaged");
+
+        let words = ipfs_fails(peer, &put);
+        assert!(words.contains("damaged copy") && peer.pinned_cids().is_empty(), "{boards}: {words}");
+        kubo.ok(&["block", "rm", &cid]);
+        assert_eq!(ipfs_ok(peer, &put).trim(), cid);
+    }
 }
 
 #[test]

@@ -2,10 +2,13 @@
 
 use super::BlockUpload;
 use crate::FileService;
+use async_trait::async_trait;
+use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_ipfs::copy_dag;
+use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_peer::pins::options::PinOptions;
 use std::sync::Arc;
 
@@ -30,7 +33,7 @@ impl FileService {
             ..self.pins.options_of(&cid, options.clone())?
         };
         let mut upload = BlockUpload::from_here(self, planned).await?;
-        match copy_dag(&*self.local.ipfs.block_reader(false)?, cid, uploaded, upload.sink()).await {
+        match copy_dag(&*self.uploaded_blocks()?, cid, uploaded, upload.sink()).await {
             // The other holders fetch such content.
             Err(error) if self.local.ipfs.embedded().is_none() && is_unsupported(&error) => {}
             copied => copied?,
@@ -43,14 +46,35 @@ impl FileService {
         Ok(shortfall)
     }
 
+    fn uploaded_blocks(&self) -> Result<Arc<dyn BlockGetter>> {
+        let blocks = self.local.ipfs.block_reader(false)?;
+        Ok(if self.local.ipfs.embedded().is_some() { blocks } else { Arc::new(KuboBlocks(blocks)) })
+    }
+
     /// A collection that is started on Kubo itself does not wait for an upload.
     async fn check_kubo_has(&self, cid: &Cid) -> Result<()> {
         if self.local.ipfs.embedded().is_some() {
             return Ok(());
         }
-        match self.local.ipfs.block_reader(false)?.get(cid).await {
+        match self.uploaded_blocks()?.get(cid).await {
             Err(error) if is_unsupported(&error) => Ok(()),
             read => read.map(drop),
+        }
+    }
+}
+
+/// Kubo keeps a damaged block when it gets that block again. Such damage must not pass for [`is_unsupported`] content.
+struct KuboBlocks(Arc<dyn BlockGetter>);
+
+#[async_trait]
+impl BlockGetter for KuboBlocks {
+    async fn get(&self, cid: &Cid) -> Result<Bytes> {
+        match self.0.get(cid).await {
+            Err(error) if error.kind() == Kind::Corrupt => Err(Error::ipfs(format!(
+                "Kubo has a damaged copy of {cid}, which an upload does not replace: end any pin of it, delete it there with \
+                 `ipfs block rm`, and upload it again"
+            ))),
+            read => read,
         }
     }
 }
