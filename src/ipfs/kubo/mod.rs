@@ -532,8 +532,15 @@ impl Ipfs for Kubo {
         let path = format!("block/get?{}&offline={}", arg("arg", &cid.to_string()), !fetch);
         let limit = self.config.ipfs_request_timeout;
         let data = self.client.call(&path, limit).await?.bytes(MAX_BLOCK, limit).await?;
-        verify_all(vec![Block::new(*cid, data.clone())]).await?;
-        Ok(data)
+        match verify_all(vec![Block::new(*cid, data.clone())]).await {
+            // Kubo takes longer BLAKE3 digests than we compute, so such a block may well be intact.
+            Err(error) if error.kind() == Kind::Corrupt && !hash::is_trusted(cid.hash()) => {
+                Err(Error::invalid(format!(
+                    "the length of the hash in {cid} is not supported: use content hashed with sha2-256"
+                )))
+            }
+            verified => verified.map(|_| data),
+        }
     }
 
     async fn repo_stat(&self) -> Result<RepoStat> {

@@ -315,6 +315,10 @@ fn a_block_that_kubo_keeps_damaged_is_not_reported_as_pinned() {
         assert!(words.contains("damaged copy") && peer.pinned_cids().is_empty(), "{boards}: {words}");
         kubo.ok(&["block", "rm", &cid]);
         assert_eq!(ipfs_ok(peer, &put).trim(), cid);
+
+        // A hash that pinfold cannot compute is no sign of damage.
+        let long = ipfs_ok(peer, &[&put[..], &["--mhtype=blake3", "--mhlen=64"]].concat());
+        assert!(peer.pinned_cids().contains(&long.trim().to_owned()), "{boards}");
     }
 }
 

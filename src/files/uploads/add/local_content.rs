@@ -71,8 +71,8 @@ impl BlockGetter for KuboBlocks {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         match self.0.get(cid).await {
             Err(error) if error.kind() == Kind::Corrupt => Err(Error::ipfs(format!(
-                "Kubo has a damaged copy of {cid}, which an upload does not replace: end any pin of it, delete it there with \
-                 `ipfs block rm`, and upload it again"
+                "Kubo has a damaged copy of {cid}: run `pinfold scrub --wait`, or delete it in Kubo with `ipfs block rm` \
+                 if nothing pins it, and then upload it again"
             ))),
             read => read,
         }
