@@ -47,7 +47,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::stream::BoxStream;
 use libp2p::{Multiaddr, PeerId};
-use pinfold_base::error::Result;
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::types::PinMode;
 use serde::{Deserialize, Serialize};
@@ -194,6 +194,11 @@ impl Block {
     }
 }
 
+/// Whether a walk through a DAG has failed at a codec, hash, size or encoding that Kubo takes, but pinfold cannot read.
+pub fn is_unsupported(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt)
+}
+
 /// The IPFS node of this peer.
 #[async_trait]
 pub trait Ipfs: Send + Sync + 'static {
@@ -219,6 +224,10 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Whether a pin would get ahead without a search. Asks only the connected nodes, and may fetch one block.
     async fn probe(&self, _cid: &Cid, _mode: PinMode) -> Result<Availability> {
         Ok(Availability::Unknown)
+    }
+    /// Whether the node is known to be the proxy of a lower cluster.
+    fn is_cluster(&self) -> bool {
+        false
     }
     /// Pins content only if it is fully stored, fetching nothing, and returns whether it did. Nodes that
     /// implement [`Ipfs::set_wanted_content`] do not need this.

@@ -7,14 +7,15 @@
 
 use super::plan::{self, AttemptOutcome, TrackerRecord};
 use super::queue::{Job, Key, Op, PendingOp};
-use super::runner::Inner;
+use super::runner::{Inner, Tracker};
+use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
+use pinfold_base::runtime::{self, boxed};
 use pinfold_state::store::{RowState, StateStore, Table, WriteBatch};
-use pinfold_state::Pin;
+use pinfold_state::{Pin, PinMode};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,10 +48,36 @@ pub fn restore_intents(store: &dyn StateStore, me: &PeerId, entry: &WriteBatch) 
     Ok(())
 }
 
+impl Tracker {
+    /// Calls [`pinfold_ipfs::Ipfs::pin_if_here`] now, ahead of the queue, for a pin that is allocated here.
+    #[boxed]
+    pub async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        let (inner, key) = (&self.inner, cid::key(cid));
+        if !inner.is_wanted(&key)? {
+            return Ok(false);
+        }
+        inner.make_durable(&key, &inner.record_asked(&key)?).await?;
+        let is_pinned = inner.ipfs.pin_if_here(cid, mode).await;
+        // An unpin may have overtaken the call.
+        inner.record_asked(&key)?;
+        if !inner.is_wanted(&key)? {
+            inner.leave(&key)?;
+            inner.wake();
+        }
+        is_pinned
+    }
+}
+
 impl Inner {
     /// Returns the record of a job's CID, after making sure that the CID would still have one after a crash.
     pub(super) async fn record_intent(self: &Arc<Self>, job: &Job) -> Result<TrackerRecord> {
-        let (key, record) = (&job.key, self.record_or_intent(job)?);
+        let record = self.record_or_intent(job)?;
+        self.make_durable(&job.key, &record).await?;
+        self.intents.unasked.lock().remove(&job.key);
+        Ok(record)
+    }
+
+    async fn make_durable(self: &Arc<Self>, key: &[u8], record: &TrackerRecord) -> Result<()> {
         let is_durable = || self.store.row_state(Table::Local, key) == RowState::Durable;
         if record.achieved == AttemptOutcome::Intended && !self.is_only_in_log(key)? && !is_durable() {
             let (turn, inner) = (self.intents.flushing.lock_arc().await, self.clone());
@@ -63,8 +90,14 @@ impl Inner {
                 .await?;
             }
         }
+        Ok(())
+    }
+
+    /// Returns the record of a CID that IPFS is asked to pin without a job. Only an unpin deletes it.
+    fn record_asked(&self, key: &[u8]) -> Result<TrackerRecord> {
+        let _queue = self.queue.lock();
         self.intents.unasked.lock().remove(key);
-        Ok(record)
+        self.record(key)?.map_or_else(|| self.put_record(key, Some(&intent())).map(|()| intent()), Ok)
     }
 
     fn record_or_intent(&self, job: &Job) -> Result<TrackerRecord> {

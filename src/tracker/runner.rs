@@ -635,7 +635,7 @@ impl Inner {
     }
 
     /// A CID is no longer ours: unpin it, if we ever pinned it or were about to.
-    fn leave(&self, key: &[u8]) -> Result<()> {
+    pub(super) fn leave(&self, key: &[u8]) -> Result<()> {
         self.withdraw_intent(key)?;
         let running = self.queue.lock().get(key).is_some_and(|p| p.running && p.op == Op::Pin);
         // In this order: a job writes its record before it leaves the queue, so it shows in one of the two.

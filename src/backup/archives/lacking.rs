@@ -33,7 +33,8 @@ impl<'a> LackingPins<'a> {
         refusal: Option<String>,
         copied: &mut CopySummary,
     ) -> Outcome {
-        let why = refusal.unwrap_or_else(|| format!("no board within reach has {missing} of its blocks"));
+        let why =
+            refusal.unwrap_or_else(|| format!("no board within reach could send {missing} of its blocks"));
         self.waiting.push((pin, why));
         if self.waiting.len() == MAX_BLOCKS {
             self.flush(copied)?;

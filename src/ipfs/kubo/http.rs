@@ -22,6 +22,7 @@ use pinfold_base::input::percent;
 use pinfold_base::runtime;
 use serde::de::DeserializeOwned;
 use smol::lock::{Semaphore, SemaphoreGuardArc};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -70,6 +71,7 @@ pub(super) struct Client {
     slots: Arc<Semaphore>,
     breaker: Mutex<CircuitBreaker>,
     authorization: Option<HeaderValue>,
+    is_cluster: AtomicBool,
 }
 
 impl Client {
@@ -82,12 +84,18 @@ impl Client {
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             breaker: Mutex::default(),
             authorization,
+            is_cluster: AtomicBool::new(false),
         }))
     }
 
     /// The daemon's address, for messages.
     pub(super) fn shown(&self) -> &str {
         &self.shown
+    }
+
+    /// Whether the proxy of a cluster has answered the last `pin/ls`. It shows itself only in the calls that it intercepts.
+    pub(super) fn is_cluster(&self) -> bool {
+        self.is_cluster.load(Ordering::Relaxed)
     }
 
     /// Closes idle connections.
@@ -164,6 +172,9 @@ impl Client {
         match answered {
             Some(Ok(reply)) => {
                 self.is_up();
+                if path.starts_with("pin/ls") {
+                    self.is_cluster.store(reply.is_from_cluster(), Ordering::Relaxed);
+                }
                 Ok(reply)
             }
             Some(Err(error)) => {

@@ -139,6 +139,20 @@ impl Kubo {
         reply.json(deadline.saturating_duration_since(Instant::now())).await
     }
 
+    /// Unlike [`Ipfs::get_block`], this also returns blocks that the rest of pinfold cannot verify.
+    async fn read_verified(&self, cid: &Cid, fetch: bool) -> Result<Bytes> {
+        if let Some(content) = hash::inline_content(cid) {
+            return Ok(Bytes::copy_from_slice(content));
+        }
+        let path = format!("block/get?{}&offline={}", arg("arg", &cid.to_string()), !fetch);
+        let (cid, limit) = (*cid, self.config.ipfs_request_timeout);
+        let data = self.client.call(&path, limit).await?.bytes(MAX_BLOCK, limit).await?;
+        if hash::is_long_blake3(cid.hash()) {
+            return runtime::unblock(move || hash::verify_long_blake3(&cid, &data).map(|()| data)).await;
+        }
+        verify_all(vec![Block::new(cid, data.clone())]).await.map(|_| data)
+    }
+
     async fn is_pinned(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
         let kind = kind_of(mode);
         let path = format!("pin/ls?{}&type={kind}&stream=true", arg("arg", &cid.to_string()));
@@ -456,6 +470,10 @@ impl Ipfs for Kubo {
         self.serves_its_blocks().await
     }
 
+    fn is_cluster(&self) -> bool {
+        self.client.is_cluster()
+    }
+
     async fn has_damaged_links(&self, cid: &Cid) -> Result<bool> {
         self.find_damaged_links(cid).await
     }
@@ -526,21 +544,13 @@ impl Ipfs for Kubo {
     }
 
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes> {
-        if let Some(content) = hash::inline_content(cid) {
-            return Ok(Bytes::copy_from_slice(content));
+        let block = self.read_verified(cid, fetch).await?;
+        if hash::is_long_blake3(cid.hash()) {
+            return Err(Error::invalid(format!(
+                "the length of the hash in {cid} is not supported: use content hashed with sha2-256"
+            )));
         }
-        let path = format!("block/get?{}&offline={}", arg("arg", &cid.to_string()), !fetch);
-        let limit = self.config.ipfs_request_timeout;
-        let data = self.client.call(&path, limit).await?.bytes(MAX_BLOCK, limit).await?;
-        match verify_all(vec![Block::new(*cid, data.clone())]).await {
-            // Kubo takes longer BLAKE3 digests than we compute, so such a block may well be intact.
-            Err(error) if error.kind() == Kind::Corrupt && !hash::is_trusted(cid.hash()) => {
-                Err(Error::invalid(format!(
-                    "the length of the hash in {cid} is not supported: use content hashed with sha2-256"
-                )))
-            }
-            verified => verified.map(|_| data),
-        }
+        Ok(block)
     }
 
     async fn repo_stat(&self) -> Result<RepoStat> {

@@ -9,7 +9,7 @@ use super::http::arg;
 use super::Kubo;
 use crate::embedded::DagWalk;
 use crate::unixfs::hash::RAW;
-use crate::{Block, Damage, Ipfs, IpfsPin, PinProgress};
+use crate::{is_unsupported, Block, Damage, Ipfs, IpfsPin, PinProgress};
 use bytes::Bytes;
 use cid::Cid;
 use futures::future::join_all;
@@ -53,18 +53,33 @@ impl Kubo {
         }
         let mut walk = DagWalk::new();
         walk.begin(*root);
+        let mut skipped = None;
         while let Some(cid) = walk.next_unvisited() {
-            let BlockState::Whole(block) = self.stored(&cid).await? else {
-                if pinned {
-                    self.report_damaged(root).await;
+            let state = match self.stored(&cid).await {
+                // Another board of the lower cluster may hold it.
+                Ok(BlockState::Missing) if pinned && self.client.is_cluster() => {
+                    Ok(self.fetch(&cid).await.map_or(BlockState::Missing, BlockState::Whole))
                 }
-                return Ok(false);
+                state => state,
             };
-            if mode == PinMode::Recursive {
-                walk.arrived(&cid, &block)?;
+            let followed = match state {
+                Ok(BlockState::Whole(block)) if mode == PinMode::Recursive => walk.arrived(&cid, &block),
+                Ok(BlockState::Whole(_)) => Ok(()),
+                Ok(_) => {
+                    if pinned {
+                        self.report_damaged(root).await;
+                    }
+                    return Ok(false);
+                }
+                Err(error) => Err(error),
+            };
+            match followed {
+                // Such a block must not hide damage in the others.
+                Err(error) if is_unsupported(&error) => _ = skipped.get_or_insert(error),
+                followed => followed?,
             }
         }
-        Ok(true)
+        skipped.map_or(Ok(true), Err)
     }
 
     /// See [`Ipfs::has_damaged_links`].
@@ -80,7 +95,7 @@ impl Kubo {
                     self.report_damaged(root).await;
                     return Ok(true);
                 }
-                Err(error) if error.kind() != Kind::TooLarge => return Err(error),
+                Err(error) if !is_unsupported(&error) => return Err(error),
                 Ok(BlockState::Missing | BlockState::Unreadable(_)) | Err(_) => {}
             }
         }
@@ -98,7 +113,11 @@ impl Kubo {
         walk.begin(*root);
         let mut lost = Vec::new();
         while let Some(cid) = walk.next_unvisited() {
-            let fetched = match self.stored(&cid).await? {
+            let state = match self.stored(&cid).await {
+                Err(error) if is_unsupported(&error) => continue,
+                state => state?,
+            };
+            let fetched = match state {
                 BlockState::Whole(block) => Ok(block),
                 BlockState::Missing => self.fetch_again(&cid).await,
                 BlockState::Unreadable(error) => Err(error),
@@ -115,7 +134,8 @@ impl Kubo {
                 fetched => fetched?,
             };
             if mode == PinMode::Recursive {
-                walk.arrived(&cid, &block)?;
+                // Verification skips the links that cannot be followed too.
+                _ = walk.arrived(&cid, &block);
             }
             progress(walk.reached());
         }
@@ -148,9 +168,8 @@ impl Kubo {
         Ok(damaged)
     }
 
-    /// Whether the daemon's copies can be verified block by block. A lower cluster spreads blocks over its
-    /// peers and scrubs them itself, and some services implement only the pinning calls. For those, the pin
-    /// is the only evidence.
+    /// Whether the daemon's copies can be verified block by block. Some services implement only the pinning calls,
+    /// or answer for a whole cluster. For those, the pin is the only evidence.
     pub(super) async fn serves_its_blocks(&self) -> Result<bool> {
         /// The empty block, inlined: every daemon has it.
         const EMPTY: &str = "bafkqaaa";
@@ -163,7 +182,7 @@ impl Kubo {
     }
 
     async fn stored(&self, cid: &Cid) -> Result<BlockState> {
-        match self.get_block(cid, false).await {
+        match self.read_verified(cid, false).await {
             Ok(block) => Ok(BlockState::Whole(block)),
             Err(error) if error.kind() == Kind::NotFound => Ok(BlockState::Missing),
             Err(error) if error.kind() == Kind::Corrupt => Ok(BlockState::Damaged),
@@ -184,9 +203,13 @@ impl Kubo {
         }
     }
 
-    async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
+    async fn fetch(&self, cid: &Cid) -> Result<Bytes> {
         let waiting = format!("the search for block {cid}");
-        let block = runtime::timeout(self.config.pin_timeout, &waiting, self.get_block(cid, true)).await?;
+        runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await
+    }
+
+    async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
+        let block = self.fetch(cid).await?;
         self.reporter.report(Damage::Blocks { found: 0, repaired: 1 }).await;
         Ok(block)
     }

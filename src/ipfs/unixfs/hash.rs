@@ -27,6 +27,7 @@ pub const IDENTITY: u64 = 0x00;
 /// Multihash code of SHA-256.
 pub const SHA2_256: u64 = 0x12;
 pub const SHA2_512: u64 = 0x13;
+const BLAKE3: u64 = 0x1e;
 /// The most bytes that we inline in a CID. CIDs from elsewhere may hold up to [`cid::MAX_DIGEST`].
 pub const MAX_INLINE: usize = 64;
 /// How many threads hash at once: a Pi has four cores.
@@ -55,7 +56,7 @@ const NAMES: [(&str, u64); 15] = [
     ("keccak-256", 0x1b),
     ("keccak-384", 0x1c),
     ("keccak-512", 0x1d),
-    ("blake3", 0x1e),
+    ("blake3", BLAKE3),
     ("dbl-sha2-256", 0x56),
 ];
 
@@ -111,7 +112,7 @@ pub fn sum(code: u64, data: &[u8]) -> Option<Hash> {
         0x1b => wrap(&sha3::Keccak256::digest(data)),
         0x1c => wrap(&sha3::Keccak384::digest(data)),
         0x1d => wrap(&sha3::Keccak512::digest(data)),
-        0x1e => wrap(blake3::hash(data).as_bytes()),
+        BLAKE3 => wrap(blake3::hash(data).as_bytes()),
         0x56 => wrap(digest(&SHA256, digest(&SHA256, data).as_ref()).as_ref()),
         _ => {
             let mut out = [0; 64];
@@ -219,7 +220,23 @@ pub fn matches(hash: &Hash, data: &[u8]) -> Result<bool> {
 /// [`pinfold_base::Kind::Corrupt`] when it is not, [`pinfold_base::Kind::Invalid`] for an unknown hash
 /// function.
 pub fn verify(cid: &Cid, data: &[u8]) -> Result<()> {
-    if matches(cid.hash(), data).map_err(|e| e.context(cid))? {
+    check_match(cid, matches(cid.hash(), data).map_err(|e| e.context(cid))?)
+}
+
+/// Whether this is a BLAKE3 digest above the usual length. Kubo stores such blocks, but the embedded node and backups do not.
+pub(crate) fn is_long_blake3(hash: &Hash) -> bool {
+    hash.code() == BLAKE3 && hash.digest().len() > blake3::OUT_LEN
+}
+
+/// As [`verify`], for a CID for which [`is_long_blake3`] holds.
+pub(crate) fn verify_long_blake3(cid: &Cid, data: &[u8]) -> Result<()> {
+    let mut digest = vec![0; cid.hash().digest().len()];
+    blake3::Hasher::new().update(data).finalize_xof().fill(&mut digest);
+    check_match(cid, digest == cid.hash().digest())
+}
+
+fn check_match(cid: &Cid, is_match: bool) -> Result<()> {
+    if is_match {
         Ok(())
     } else {
         Err(Error::corrupt(format!("the content of block {cid} does not match its hash")))

@@ -14,10 +14,10 @@ use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
+use pinfold_ipfs::{FilePage, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use pinfold_state::private_garbage::last_private_garbage;
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
-use pinfold_tracker::StatusFilter;
+use pinfold_tracker::{plan, StatusFilter};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Poll;
@@ -237,7 +237,7 @@ impl PinService {
             let Some(page) = page? else { return Ok(()) };
             let pin = |cid: Cid| async move {
                 let Some(pin) = self.local.find(&cid)? else { return Ok(()) };
-                self.local.ipfs.pin_if_here(&cid, pin.mode).await.map(drop)
+                self.local.tracker().pin_if_here(&cid, pin.mode).await.map(drop)
             };
             let cids = page.iter().filter_map(|row| Cid::try_from(row.key.as_slice()).ok());
             let pins: Vec<_> = cids.map(pin).collect();
@@ -298,7 +298,8 @@ impl PinService {
             Err(_) => local.ipfs.serves_blocks().await?,
             Ok(has_part) => has_part,
         };
-        Ok(has_part && local.ipfs.pin_state(&pin.cid).await? == IpfsPin::Unpinned)
+        // A direct pin in the daemon keeps only the root.
+        Ok(has_part && !plan::covers(local.ipfs.pin_state(&pin.cid).await?, pin.mode, None))
     }
 
     async fn has_any(&self, filter: StatusFilter) -> Result<bool> {

@@ -17,7 +17,7 @@ use futures::future::join_all;
 use ledger::{ScrubLedger, ScrubPass};
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::Pace;
@@ -367,8 +367,8 @@ impl PlacementService {
             Ok(()) => {}
             // The daemon is healthy, but this DAG cannot be followed. That must not hold up all pins behind
             // it.
-            Err(error) if matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt) => {
-                log::warn!("the scrub skips {cid}: {error}");
+            Err(error) if pinfold_ipfs::is_unsupported(&error) => {
+                log::warn!("the scrub skips a part of {cid}: {error}");
             }
             Err(error) => return Err(error),
         }

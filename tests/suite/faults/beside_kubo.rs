@@ -5,6 +5,7 @@ use crate::support::damage::{files_below, overwrite};
 use crate::support::files::becomes;
 use crate::support::logins::open_to_users;
 use crate::support::node_cluster::{Node, NodeCluster};
+use serde_json::json;
 use std::path::PathBuf;
 
 fn impatient(count: usize) -> Option<NodeCluster> {
@@ -137,4 +138,57 @@ fn the_scrub_goes_past_any_block_that_kubo_cannot_read() {
     for cid in &cids {
         board.wait_status(cid, "pin_error", 1);
     }
+}
+
+/// Stores a block in the first Kubo, and returns its CID.
+fn put_block(fold: &NodeCluster, content: &str, options: &[&str]) -> String {
+    let file = fold.cluster.path("block");
+    std::fs::write(&file, content).expect("written");
+    fold.kubos[0].ok(&[&["block", "put", file.to_str().expect("UTF-8")], options].concat())
+}
+
+const LONG_HASH: [&str; 2] = ["--mhtype=blake3", "--mhlen=64"];
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_unsupported_block_hides_no_damage_and_holds_up_no_repair() {
+    let Some(fold) = impatient(1) else { return };
+    let board = fold.peer(0);
+    let blocks = [
+        put_block(&fold, "first block", &[]),
+        put_block(&fold, &"large".repeat(1 << 20), &["--allow-big-block"]),
+        put_block(&fold, "long hash", &LONG_HASH),
+        put_block(&fold, "last block", &[]),
+    ];
+    let list = json!(blocks.map(|cid| json!({ "/": cid }))).to_string();
+    let root = put_block(&fold, &list, &[&LONG_HASH[..], &["--cid-codec=dag-json"]].concat());
+    board.does(&["pin", "add", "--wait", &root]);
+    board.does(&["ipfs", "gc"]);
+    for content in ["first block", "long hash", "last block"] {
+        let file = block_file(&fold, content.as_bytes());
+        std::fs::write(&file, "broken").unwrap();
+        board.does(&["scrub"]);
+        board.wait_status(&root, "pin_error", 1);
+        std::fs::write(&file, content).unwrap();
+        put_block(&fold, content, if content == "long hash" { &LONG_HASH } else { &[] });
+        board.ctl(&["recover", &root]);
+        board.wait_status(&root, "pinned", 1);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_collection_spares_an_incomplete_folder_of_which_kubo_has_pinned_only_the_root() {
+    let Some(mut fold) = impatient(1) else { return };
+    let album = add_album(&fold.cluster, &["intact", "lost"]);
+    fold.kubos[0].ok(&["pin", "rm", &album]);
+    std::fs::remove_file(block_file(&fold, text("lost").as_bytes())).unwrap();
+    // A restarted Kubo has forgotten that it had the block.
+    fold.kubos[0].kill();
+    fold.kubos[0].run();
+    fold.kubos[0].ok(&["pin", "add", "--recursive=false", &album]);
+    fold.peer(0).ctl(&["recover", &album]);
+    fold.peer(0).wait_status(&album, "pin_error", 1);
+    fold.peer(0).refuses(&["ipfs", "gc"], "would drop its blocks");
+    assert!(block_file(&fold, text("intact").as_bytes()).exists());
 }

@@ -173,6 +173,27 @@ fn three_levels() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
+fn puts_and_scrubs_leave_placement_to_the_lower_cluster() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = leaf(2, "lower");
+    let upper = above(&[&lower]);
+    let (top, near, far) = (&upper.peers[0], &lower.peers[0], &lower.peers[1]);
+    let cid = ipfs_fed(far, &["block", "put"], b"on the far board").trim().to_owned();
+    far.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", far.id()));
+    far.wait_status(&cid, "pinned", 1);
+    top.does(&["pin", "add", "--wait", &cid]);
+    assert!(!near.stores(&cid));
+    top.does(&["scrub", "--wait"]);
+    assert_eq!(top.json("GET", "/scrub")[0]["damaged"], 0);
+
+    let value = format!(r#"{{"more":{{"/":"{}"}}}}"#, cid_of(77));
+    let unfinished = ipfs_fed(top, &["dag", "put", "--pin"], value.as_bytes()).trim().to_owned();
+    wait_says(top, &unfinished, "upper0", "pin_error");
+    assert_eq!(near.json("GET", &format!("/allocations/{unfinished}"))["mode"], "recursive");
+}
+
+#[test]
 fn over_a_real_kubo() {
     let Some(fold) = Proxied::with(1, |_, config| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "3s".into();

@@ -100,6 +100,54 @@ fn values_that_kubo_has_collected_during_their_upload_are_not_reported_as_pinned
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn kubo_pins_a_value_before_the_answer_names_it_and_only_as_long_as_the_cluster_does() {
+    for boards in [1, 2] {
+        let Some(fold) = Proxied::with(boards, |_, config| {
+            config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into();
+        }) else {
+            return;
+        };
+        let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
+        let leaf = ipfs_fed(peer, &["add", "-Q", "--only-hash", "--cid-version=1"], b"late");
+        // The tracker cannot pin these values, since nobody has what they link to.
+        let [completed, abandoned] = [leaf.trim(), &cid_of(77)].map(|missing| {
+            let value = json!({ "more": { "/": missing } }).to_string();
+            ipfs_fed(peer, &["dag", "put", "--pin"], value.as_bytes()).trim().to_owned()
+        });
+        assert!(kubo.has_pinned(&completed, "direct") && kubo.has_pinned(&abandoned, "direct"), "{boards}");
+
+        peer.does(&["pin", "rm", &abandoned]);
+        support::files::becomes(false, || kubo.has_pinned(&abandoned, "direct"));
+        ipfs_fed(peer, &["block", "put", "--pin"], b"late");
+        assert!(kubo.has_pinned(leaf.trim(), "recursive"));
+        peer.ctl(&["recover", &completed]);
+        peer.wait_status(&completed, "pinned", boards);
+        assert!(kubo.has_pinned(&completed, "recursive") && !kubo.has_pinned(&completed, "direct"));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_block_that_is_unpinned_while_it_is_queued_leaves_no_pin_in_kubo() {
+    let Some(fold) = Proxied::of(1) else { return };
+    let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
+    for dead in 1_000..1_400 {
+        peer.json("POST", &format!("/pins/{}", cid_of(dead)));
+    }
+    for content in ["1", "2", "3"] {
+        let cid = ipfs_fed(peer, &["dag", "put", "--pin"], content.as_bytes()).trim().to_owned();
+        let is_pinned = || ["direct", "recursive"].iter().any(|kind| kubo.has_pinned(&cid, kind));
+        assert!(is_pinned());
+        peer.json("DELETE", &format!("/pins/{cid}"));
+        support::files::becomes(false, is_pinned);
+    }
+    // Only the pin's status reports what Kubo cannot decode.
+    let odd = ipfs_fed(peer, &["block", "put", "--pin", "--cid-codec=eth-block"], b"hello");
+    assert!(peer.pinned_cids().contains(&odd.trim().to_owned()));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn the_ipfs_command_works_through_the_proxy() {
     let Some(fold) = Proxied::of(2) else { return };
     let (peer, kubos) = (fold.peer(0), &fold.kubos);

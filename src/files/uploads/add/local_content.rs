@@ -7,9 +7,10 @@ use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::{PinMode, Shortfall};
-use pinfold_ipfs::copy_dag;
-use pinfold_ipfs::unixfs::BlockGetter;
+use pinfold_ipfs::unixfs::{may_link, BlockGetter};
+use pinfold_ipfs::{copy_dag, is_unsupported};
 use pinfold_peer::pins::options::PinOptions;
+use pinfold_state::Pin;
 use std::sync::Arc;
 
 impl FileService {
@@ -23,7 +24,8 @@ impl FileService {
         let mut options = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
         if self.local.holder_ids().len() < 2 {
             self.check_kubo_has(&cid).await?;
-            return self.pins.pin(cid, self.pins.options_of(&cid, options)?).await.map(|_| None);
+            let pin = self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
+            return self.pin_in_kubo(&pin, uploaded).await.map(|()| None);
         }
         if let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.allocations.is_empty()) {
             options.user_allocations = pin.allocations;
@@ -40,10 +42,32 @@ impl FileService {
         }
         let (placed, pending) = upload.finish(cid).await?;
         options.user_allocations = placed.allocations;
-        self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
+        let pin = self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
         let shortfall = pending.shortfall;
         pending.done();
-        Ok(shortfall)
+        self.pin_in_kubo(&pin, uploaded).await.map(|()| shortfall)
+    }
+
+    /// Has Kubo pin what was uploaded now, since a collection on Kubo itself could come before the tracker's turn.
+    async fn pin_in_kubo(&self, pin: &Pin, uploaded: PinMode) -> Result<()> {
+        let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
+        let is_plain_kubo = ipfs.embedded().is_none() && !ipfs.is_cluster();
+        if !is_plain_kubo || !pin.is_allocated_to(&self.local.me) || !ipfs.serves_blocks().await? {
+            return Ok(());
+        }
+        // What a new block links to need not be here. The tracker makes a direct pin recursive once it is.
+        let mode = if may_link(cid) { uploaded } else { PinMode::Recursive };
+        if self.local.tracker().pin_if_here(cid, mode).await? {
+            return Ok(());
+        }
+        // If Kubo has had another reason, the pin's status shows it.
+        match ipfs.verify(cid, mode).await {
+            Ok(false) => Err(Error::ipfs(format!(
+                "the cluster has pinned {cid}, but Kubo has collected or damaged a block of it: upload it again"
+            ))),
+            Err(error) if !is_unsupported(&error) => Err(error),
+            Ok(true) | Err(_) => Ok(()),
+        }
     }
 
     fn uploaded_blocks(&self) -> Result<Arc<dyn BlockGetter>> {
@@ -51,7 +75,7 @@ impl FileService {
         Ok(if self.local.ipfs.embedded().is_some() { blocks } else { Arc::new(KuboBlocks(blocks)) })
     }
 
-    /// A collection that is started on Kubo itself does not wait for an upload.
+    /// Spares the cluster a pin of a block that is damaged, or that a collection on Kubo itself has deleted.
     async fn check_kubo_has(&self, cid: &Cid) -> Result<()> {
         if self.local.ipfs.embedded().is_some() {
             return Ok(());
@@ -77,9 +101,4 @@ impl BlockGetter for KuboBlocks {
             read => read,
         }
     }
-}
-
-/// Kubo takes codecs, hashes, sizes and depths that we cannot read.
-fn is_unsupported(error: &Error) -> bool {
-    matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt)
 }
