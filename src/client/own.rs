@@ -152,6 +152,13 @@ impl OwnApi {
         self.read(path, self.client.open(method, path))
     }
 
+    /// Like [`OwnApi::send`], but returns whether the response says that content is withheld. Blocks.
+    pub fn send_and_check_withheld(&self, method: &Method, path: &str) -> Result<bool> {
+        let answer = self.client.open(method, path);
+        let is_withheld = answer.as_ref().is_ok_and(StreamedResponse::is_withheld);
+        self.read(path, answer).map(|_| is_withheld)
+    }
+
     /// Like [`OwnApi::send`], but deserialises the response. Blocks.
     pub fn typed<T: serde::de::DeserializeOwned>(&self, method: &Method, path: &str) -> Result<T> {
         serde_json::from_value(self.send(method, path)?).map_err(|e| {

@@ -77,8 +77,10 @@ impl Files {
                     notes.extend(self.keep_tokens(what, access)?);
                     ops.extend(self.noting_access(what, access.as_ref())?);
                     is_hidden = Viewer::Other.sees(what.access()) && !Viewer::Other.sees(access.as_ref());
-                    // It may have files that were moved out of a common added folder.
-                    ops.extend((is_hidden && what.node.files() > 0).then_some(Op::Review));
+                    // Its files may share a pin with common ones, or with a private link.
+                    let is_switched =
+                        Viewer::Other.sees(what.access()) != Viewer::Other.sees(access.as_ref());
+                    ops.extend((is_switched && what.node.files() > 0).then_some(Op::Review));
                 }
                 _ => {}
             }

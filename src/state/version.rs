@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 35;
+pub const SPOKEN: u16 = 36;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -150,9 +150,12 @@ pub const HIDDEN_PREVIEWS: u16 = 34;
 /// From this version on, deleting private content for good also deletes the record that a restore has refused it.
 pub const ENDING_REFUSALS: u16 = 35;
 
+/// From this version on, the first change to an added folder requests a review.
+pub const CHANGED_FOLDERS: u16 = 36;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 35] = [
+const RELEASES: [((u64, u64), u16); 36] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -188,6 +191,7 @@ const RELEASES: [((u64, u64), u16); 35] = [
     ((0, 38), MARKS_IN_USE),
     ((0, 41), HIDDEN_PREVIEWS),
     ((0, 42), ENDING_REFUSALS),
+    ((0, 43), CHANGED_FOLDERS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -359,8 +363,9 @@ mod tests {
             ("0.41.2", 34),
             ("0.42.0", 35),
             ("0.42.1", 35),
-            ("0.99.0+git", 35),
-            ("7.0.0", 35),
+            ("0.43.0", 36),
+            ("0.99.0+git", 36),
+            ("7.0.0", 36),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -5,6 +5,8 @@ use crate::http::Response;
 use crate::query::decode_cid;
 use data_encoding::BASE64;
 use futures::channel::oneshot;
+use hyper::header::HeaderValue;
+use pinfold_base::endpoint::WITHHELD;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PublicScope;
@@ -86,10 +88,12 @@ impl Rest {
     }
 
     pub(super) async fn mark_pin(&self, call: &RestCall, public: bool) -> Result<Response> {
-        self.editing(call)
-            .await?
-            .mark_requested_pin(decode_cid(call.word(1))?, public)
-            .await
-            .map(|()| no_content())
+        let is_shared =
+            self.editing(call).await?.mark_requested_pin(decode_cid(call.word(1))?, public).await?;
+        let mut response = no_content();
+        if public && !is_shared {
+            response.headers_mut().insert(WITHHELD, HeaderValue::from_static("true"));
+        }
+        Ok(response)
     }
 }

@@ -15,8 +15,8 @@ use pinfold_base::{random, runtime};
 use pinfold_peer::timers::Timers;
 use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{
-    Entry, EntryId, EntryKind, EntrySetting, LinkTarget, LinkTerms, Lookup as _, Node, NodePath, Op, OpBatch,
-    Viewer, FIRST_ID, LINKED, REMOVED, ROOT,
+    owners_of_parts, Entry, EntryId, EntryKind, EntrySetting, LinkTarget, LinkTerms, Lookup as _, Node,
+    NodePath, Op, OpBatch, Viewer, FIRST_ID, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{version, MAX_LINKS};
 use std::collections::HashMap;
@@ -215,14 +215,22 @@ impl Files {
                 && self.principal.manages(target.as_ref().map_or(origin.access.as_ref(), NodePath::access)))
     }
 
-    /// A link as the caller may see it. Admins also get the links that they do not manage, but without the
-    /// address or target.
+    /// Whether a link to a CID opens files from the caller's own folder, and perhaps those of others.
+    fn opens_own_files(&self, link: &Node) -> bool {
+        let owned = |owner: &str| FolderAccess { owner: Some(owner.to_owned()), ..FolderAccess::default() };
+        let access = link.origin.as_ref().and_then(|origin| origin.access.as_ref());
+        access.into_iter().flat_map(owners_of_parts).any(|owner| self.principal.manages(Some(&owned(owner))))
+    }
+
+    /// A link as the caller may see it. Admins, and members whose files it opens, also get a link that they do not
+    /// manage, but without the address or target.
     fn managed(&self, link: Node) -> Result<Option<LinkInfo>> {
         if self.manages_link(&link)? {
             return self.shown(&link).map(Some);
         }
         let (path, cid, inside, name) = Default::default();
-        let shown = self.principal.is_admin().then(|| self.shown(&link)).transpose()?;
+        let may_revoke = self.principal.is_admin() || self.opens_own_files(&link);
+        let shown = may_revoke.then(|| self.shown(&link)).transpose()?;
         Ok(shown.map(|shown| LinkInfo { path, cid, inside, name, ..shown }))
     }
 

@@ -11,6 +11,7 @@ use pinfold_base::input::raw;
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{FolderAccess, LinkInfo};
 use pinfold_base::{random, runtime};
+use pinfold_ipfs::unixfs::may_link;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{
     access_to_pin, ContentRef, Entry, EntryKind, EntrySetting, Op, RemovalOrigin, StoredCid, Viewer, LINKED,
@@ -104,8 +105,7 @@ impl Files {
         self.service.local.consensus().majority().await?;
         let files = self.clone();
         runtime::unblock(move || {
-            // Any file outweighs other links, since the content is checked below.
-            if files.check_entries_and_links(&cid, |_, _| true)? {
+            if files.check_entries(&cid)? {
                 return Ok(());
             }
             // A replaced file, or one that a restore has not brought back yet, has no entry to check.
@@ -159,6 +159,8 @@ impl Files {
         ClaimShare { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }
             .describe(&mut pin);
         let mut ops = self.claim_ops(&Pin { mode: PinMode::Recursive, ..pin })?;
+        // Common files may have to leave a pin that this link withholds from the public.
+        ops.extend((access.is_some() && may_link(&link.cid)).then_some(Op::Review));
         ops.push(Op::put(LINKED, entry_of(link, access), true)?);
         Ok(ops)
     }

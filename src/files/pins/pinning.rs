@@ -12,7 +12,7 @@ use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::pins::update::keep_later_expiry;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::{
-    AddedClaim, Claim, EntryKind, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED,
+    AddedClaim, Claim, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED, LINKED,
     REMOVED, ROOT,
 };
 use pinfold_state::{mark_in, ClaimShares, Pin, PinMode, PinRequest, RequestId};
@@ -26,35 +26,26 @@ impl Files {
     pub(crate) fn check_claim(&self, cid: &Cid, mark: Option<bool>) -> Result<()> {
         self.check_cid(cid)?;
         self.check_bundled(cid)?;
-        mark.map_or(Ok(()), |_| self.check_entries(cid))
+        mark.map_or(Ok(()), |_| self.check_entries(cid).map(drop))
     }
 
-    /// Refuses if a pin keeps a file that the viewer may not change. Blocks.
-    fn check_entries(&self, cid: &Cid) -> Result<()> {
-        self.check_entries_and_links(cid, NodePath::has_all_of).map(drop)
-    }
-
-    /// The same, and returns whether any entry has been checked. A link to the CID may be restricted only as a precaution,
-    /// so it does not count beside a file or folder for which `outweighs_links` holds. Blocks.
-    pub(crate) fn check_entries_and_links(
-        &self,
-        cid: &Cid,
-        outweighs_links: fn(&NodePath, &Cid) -> bool,
-    ) -> Result<bool> {
+    /// Refuses if a pin keeps a file that the viewer may not change, and returns whether any entry has been checked. A
+    /// link may be restricted as a precaution, or outlast a restriction, so it counts only if no file or open claim says more. Blocks.
+    pub(crate) fn check_entries(&self, cid: &Cid) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
         let mut has_checked = false;
         for cid in crate::rights::access::forms_of(cid) {
-            let (mut has_forbidden_link, mut ignores_links) = (false, false);
+            let (mut has_forbidden_link, mut has_files) = (false, false);
             let has_forbidden_file = self.tree.any_user(&cid, |path| {
                 if path.area() == DISCARDED || path.remnant().is_some() {
                     return Ok(false);
                 }
                 has_checked = true;
-                ignores_links |= [ROOT, REMOVED].contains(&path.area()) && outweighs_links(&path, &cid);
+                has_files |= [ROOT, REMOVED].contains(&path.area());
                 let is_forbidden = !self.is_permitted(&path)?;
-                let is_link = matches!(path.node.body, EntryKind::Pinned { .. });
+                let is_link = path.area() == LINKED;
                 has_forbidden_link |= is_forbidden && is_link;
                 Ok(is_forbidden && !is_link)
             })?;
@@ -63,7 +54,7 @@ impl Files {
                     "{cid} is in a folder that you may not change: use the path of your own file"
                 )));
             }
-            if has_forbidden_link && !ignores_links {
+            if has_forbidden_link && !has_files && !self.has_open_claim(&cid)? {
                 return Err(Error::forbidden(format!(
                     "{cid} has a share link that you may not change: use the path of your own file, or end that link \
                      with `pinfold share rm`"
@@ -71,6 +62,10 @@ impl Files {
             }
         }
         Ok(has_checked)
+    }
+
+    fn has_open_claim(&self, cid: &Cid) -> Result<bool> {
+        self.service.local.find(cid)?.map_or(Ok(false), |pin| pin.has_open_claim_in(&self.tree))
     }
 
     /// Catches up with a majority, then runs `check_entries` off the executor.
@@ -81,7 +76,7 @@ impl Files {
         }
         self.service.local.consensus().majority().await?;
         let files = self.clone();
-        runtime::unblock(move || files.check_entries(&cid)).await
+        runtime::unblock(move || files.check_entries(&cid)).await.map(drop)
     }
 
     /// Refuses options that the viewer may not pin a CID with.

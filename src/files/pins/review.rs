@@ -8,10 +8,10 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    deleted_files, is_common, Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors,
-    StoredCid, Viewer, DISCARDED, REMOVED, ROOT, STAGED,
+    deleted_files, is_common, publicity, Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch,
+    ReplicationFactors, StoredCid, Viewer, DISCARDED, LINKED, REMOVED, ROOT, STAGED,
 };
-use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};
+use pinfold_state::{links, version, ClaimShares, Pin, PinReader, ShareLink};
 use std::collections::HashMap;
 
 /// What the entries of a pin need.
@@ -47,6 +47,10 @@ struct PinUsage {
     has_removed: bool,
     /// The highest number of copies that the folders of those files have.
     for_removed: Option<ReplicationFactors>,
+    /// A share link that not everybody may read needs the pin.
+    has_private_link: bool,
+    /// A share link to a path below the pin's CID keeps it from being pruned.
+    has_link_to_part: bool,
     /// A folder in the tree or in Removed has the pin's CID.
     has_folder: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless the number
@@ -139,6 +143,10 @@ impl Files {
                 let access = self.tree.access(&path)?;
                 users.permissions.extend((!users.permissions.contains(&access)).then_some(access));
             }
+            if path.area() == LINKED {
+                users.has_private_link |= !is_common(self.tree.access(&path)?.as_ref());
+                users.has_link_to_part |= path.node.is_link_to_part();
+            }
             let is_removed =
                 is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
             users.has_removed |= is_removed || path.outlasts_moved_file(&self.tree)?;
@@ -171,6 +179,14 @@ impl Files {
         Ok(users)
     }
 
+    /// Whether an unchanged folder keeps a pin public, so that a split would only take that folder's CID offline.
+    fn is_shared_through_folder(&self, pin: &Pin, users: &PinUsage) -> Result<bool> {
+        // In earlier versions, no review would follow when that folder changes.
+        Ok(!users.whole_folders.is_empty()
+            && self.tree.speaks(version::CHANGED_FOLDERS)?
+            && publicity::is_shared_with_all(pin, &self.tree)?)
+    }
+
     fn judge(&self, pin: Pin) -> Result<Option<PinRequirement>> {
         let Some(files) = ClaimShares::of(&self.tree, &pin)?.files else { return Ok(None) };
         let users = self.users_of(pin.cid)?;
@@ -195,9 +211,14 @@ impl Files {
         // others.
         let has_private = users.permissions.len() > 1
             && users.permissions.iter().any(|access| !Viewer::Other.sees(access.as_ref()));
-        let is_withheld = (users.has_removed || has_private)
+        // So would a link that is private, or that keeps deleted files without sharing them.
+        let is_withheld_by_link = users.has_private_link && has_common
+            || users.has_link_to_part && deleted_files::are_in(&self.tree, &pin.cid)?;
+        let is_withheld = may_change
+            && (users.has_removed || has_private || is_withheld_by_link)
             && users.has_strays
-            && self.service.network.may_share_everything();
+            && self.service.network.may_share_everything()
+            && !self.is_shared_through_folder(&pin, &users)?;
         let is_mixed =
             may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
         let is_revealing = may_change

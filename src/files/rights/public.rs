@@ -12,7 +12,7 @@ use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{
-    deleted_files, Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT,
+    deleted_files, publicity, Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT,
 };
 use pinfold_state::{mark_in, version, ClaimShares};
 
@@ -224,14 +224,20 @@ impl Files {
         Ok(ClaimShares::of(&self.tree, &pin)?.files.is_some_and(|files| files.public == Some(true)))
     }
 
-    /// Marks a pin for a client. The CID of a half-restored folder can lead to files that are private by now.
+    /// Marks a pin for a client, and returns whether a public board shares it now.
     #[boxed]
-    pub async fn mark_requested_pin(&self, cid: Cid, public: bool) -> Result<()> {
+    pub async fn mark_requested_pin(&self, cid: Cid, public: bool) -> Result<bool> {
         self.principal.check_admin("publish")?;
+        // The CID of a half-restored folder can lead to files that are private by now.
         if public && deleted_files::may_be_missing(&self.tree, &cid)? {
             self.check_linked(cid, true).await?;
         }
-        self.mark_pin(cid, public).await
+        self.mark_pin(cid, public).await?;
+        let Some(pin) = self.service.local.find(&cid)? else { return Ok(false) };
+        let (tree, shares_all) =
+            (self.tree.clone(), self.service.network.possible_scope() == PublicScope::All);
+        let scope = if shares_all { PublicScope::All } else { PublicScope::Marked };
+        runtime::unblock(move || publicity::is_public(&pin, scope, &tree)).await
     }
 
     /// Making a pin private also unmarks the files and folders that it keeps.

@@ -148,12 +148,17 @@ fn show(peer: &OwnApi, encoding: Encoding) -> Outcome {
     encoding.print_json(&json!(status))
 }
 
+const NOT_SHARED: &str =
+    "This CID is not shared, because no complete file or folder outside Removed has it: mark a path instead.";
+
 fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome {
     let mut state = if public { "public" } else { "private" }.to_owned();
     let mut result = json!({ "what": what, "public": public });
     let mut notes: Vec<String> = Vec::new();
     if let Ok(cid) = content::cid(what) {
-        peer.send(if public { &Method::POST } else { &Method::DELETE }, &format!("/public/{cid}"))?;
+        let method = if public { &Method::POST } else { &Method::DELETE };
+        let is_withheld = peer.send_and_check_withheld(method, &format!("/public/{cid}"))?;
+        notes.extend(is_withheld.then(|| NOT_SHARED.to_owned()));
     } else {
         let file = address(&tree_path(what)?);
         let stores_no_mark = !public

@@ -424,9 +424,10 @@ impl<'d> TreeEditor<'d> {
                 folder.access = access
             }
             (EntrySetting::Form(form), EntryKind::Folder(folder)) => {
-                (folder.form, entry.content) = (form, None);
+                folder.form = form;
+                self.drop_cid(entry)?;
                 for above in &mut path.above {
-                    above.entry.content = None;
+                    self.drop_cid(&mut above.entry)?;
                     self.write(above)?;
                 }
             }
@@ -557,7 +558,7 @@ impl<'d> TreeEditor<'d> {
             entry.terms.longest_keep =
                 entry.terms.longest_keep.max(node.terms.keep).max(node.terms.longest_keep);
             if !rebuilds {
-                entry.content = None;
+                self.drop_cid(entry)?;
                 entry.modified = self.at.filter(|_| entry.id == node.folder).unwrap_or(entry.modified);
             }
             self.write(folder)?;

@@ -6,7 +6,7 @@
 
 use super::apply::{refuse, TreeEditor};
 use super::{
-    is_common, rows, Bundle, Claim, EntryId, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
+    is_common, rows, Bundle, Claim, Entry, EntryId, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
     RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
@@ -91,6 +91,15 @@ impl TreeEditor<'_> {
         if self.has_claims && self.txn.note(LeaderNote::Review)?.is_some() {
             self.ask_for_review()?;
         }
+        Ok(())
+    }
+
+    /// Takes the CID from a folder that changes. If its pin was public only through that folder, it has to be split now.
+    pub(super) fn drop_cid(&mut self, folder: &mut Entry) -> ApplyResult<()> {
+        if folder.own_pin().is_some() && self.txn.speaks(version::CHANGED_FOLDERS)? {
+            self.ask_for_review()?;
+        }
+        folder.content = None;
         Ok(())
     }
 

@@ -251,6 +251,11 @@ impl Entry {
         self.content.map(|content| content.cid.0)
     }
 
+    /// Whether it is a link to a path below a CID, which keeps all of the pin, but shares only that part.
+    pub fn is_link_to_part(&self) -> bool {
+        matches!(&self.body, EntryKind::Pinned { path, .. } if !path.is_empty())
+    }
+
     /// How many files it counts as.
     pub fn files(&self) -> u64 {
         self.as_folder().map_or(1, |folder| folder.files)

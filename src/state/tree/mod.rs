@@ -106,7 +106,7 @@ pub use lineage::Lineage;
 pub use link::{LinkTarget, LinkTerms};
 pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
-pub use pin_readers::access_to_pin;
+pub use pin_readers::{access_to_pin, owners_of_parts};
 pub use preview::PreviewTerms;
 pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
 pub use readers::{is_common, narrowed, opens_wider, returning_access};

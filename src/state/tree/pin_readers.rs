@@ -10,6 +10,9 @@ use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::types::{AccessLevel, FolderAccess};
 
+/// The prefix of the keys in [`FolderAccess::users`] that record an owner. They admit nobody, since no user name has a colon.
+const OWNER_OF_PART: &str = "owner:";
+
 /// The permissions of a pin, or `None` if everybody may read it. The caller must have checked that `reader` may read
 /// all of its content. Blocks.
 pub fn access_to_pin(tree: &Tree, pin: &Pin, reader: &Viewer) -> Result<Option<FolderAccess>> {
@@ -75,11 +78,22 @@ fn access_to_parts(tree: &Tree, pin: &Cid, reader: &Viewer) -> Result<Option<Fol
     Ok(if may_have_private_files { intersection(shared, only(reader).as_ref()) } else { shared })
 }
 
-/// The permissions that give nobody a right that one of two others denies.
+/// The permissions that give nobody a right that one of two others denies. They record the [owners](owners_of_parts) of both.
 fn intersection(one: Option<FolderAccess>, other: Option<&FolderAccess>) -> Option<FolderAccess> {
+    let owners = [one.as_ref(), other].map(|access| access?.owner.clone());
     let mut both = narrowed(one, other)?;
     both.owner.take_if(|owner| Viewer::User(owner.clone()).right(other) < AccessLevel::Write);
+    for owner in owners.into_iter().flatten().filter(|owner| Some(owner) != both.owner.as_ref()) {
+        both.users.insert(format!("{OWNER_OF_PART}{owner}"), both.others);
+    }
     Some(both)
+}
+
+/// The users whose folders had files of a link's pin, and who do not own the link's permissions.
+pub fn owners_of_parts(link: &FolderAccess) -> impl Iterator<Item = &str> {
+    let recorded = link.users.keys().filter_map(|key| key.strip_prefix(OWNER_OF_PART));
+    // The removal of a user takes out only the plain name.
+    recorded.filter(|owner| link.users.contains_key(*owner))
 }
 
 /// The permissions that admit a viewer, and as few others as possible.
@@ -98,6 +112,7 @@ fn only(viewer: &Viewer) -> Option<FolderAccess> {
 mod tests {
     use super::super::readers::tests::all;
     use super::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn an_intersection_gives_everybody_the_lower_right() {
@@ -108,6 +123,10 @@ mod tests {
                 let lower = viewer.right(one.as_ref()).min(viewer.right(other.as_ref()));
                 assert_eq!(viewer.right(both.as_ref()), lower, "{viewer:?} {one:?} {other:?}");
             }
+            assert_eq!(is_common(both.as_ref()), is_common(one.as_ref()) && is_common(other.as_ref()));
+            let kept = both.iter().flat_map(|both| owners_of_parts(both).chain(both.owner.as_deref()));
+            let owners = [one, &other].into_iter().filter_map(|access| access.as_ref()?.owner.as_deref());
+            assert_eq!(BTreeSet::from_iter(kept), BTreeSet::from_iter(owners), "{one:?} {other:?}");
         }
     }
 }

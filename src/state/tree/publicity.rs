@@ -2,7 +2,7 @@
 
 use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::{
-    deleted_files, direct_pins, is_common, unfinished_folders, EntryId, EntryKind, Lookup as _, NodePath,
+    deleted_files, direct_pins, is_common, unfinished_folders, EntryId, Lookup as _, NodePath,
     RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, ROOT,
 };
 use crate::roster::Roster;
@@ -70,17 +70,15 @@ pub(super) fn is_withheld_by_entries(pin: &Pin, tree: &Tree) -> Result<bool> {
 
 /// Whether a pin is in use, and keeps nothing that is only in private folders or in Removed, or that a restore hides.
 /// Mirrors have no say.
-fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
+pub fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
     let mirroring = tree.mirroring()?;
     let has_private = tree.any_user(&pin.cid, |node_path| {
         if mirroring.covers(&node_path) {
             return Ok(false);
         }
-        // A link to a path below a CID keeps all of the pin, but shares only that part.
-        let is_link_to_part =
-            matches!(&node_path.node.body, EntryKind::Pinned { path, .. } if !path.is_empty());
-        let is_in_use = node_path.area() == ROOT || !is_link_to_part && is_in_open_link(&node_path, tree)?;
+        let is_in_use = node_path.area() == ROOT
+            || !node_path.node.is_link_to_part() && is_in_open_link(&node_path, tree)?;
         is_used |= is_in_use;
         is_used_whole |= is_in_use
             && node_path.node.cid() == Some(pin.cid)

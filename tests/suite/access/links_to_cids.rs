@@ -192,3 +192,59 @@ fn a_link_that_is_hidden_as_a_precaution_keeps_no_admin_from_marking_a_common_fo
     let marking = format!("POST /pins/{papers}?meta-pinfold.public=false");
     assert_eq!(home.admins[1].ask(peer, &marking, "").0, 200);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_hidden_link_keeps_no_admin_from_the_former_cid_of_a_common_folder_or_from_a_plain_pin() {
+    let home = Household::of(opened());
+    let (peer, papers) = (home.peer(), home.add_papers());
+    peer.runs(&format!("share {papers}; mv zoo/papers/sub/will boss"));
+    peer.wait_rounds("tree-update", 3);
+    assert_eq!(home.share(&papers), [false, false]);
+    let unpublish = || home.admins[1].ask(peer, &format!("DELETE /public/{papers}"), "").0;
+    assert_eq!(unpublish(), 204);
+    peer.runs("rm zoo/papers; removed --empty");
+    peer.wait_rounds("tree-update", 3);
+    assert_eq!(unpublish(), 403);
+    peer.does(&["pin", "add", &papers]);
+    assert_eq!(unpublish(), 204);
+    assert_eq!(home.share_as(&home.admins[1], &papers), [true, true]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_member_can_revoke_a_hidden_link_to_their_files_but_not_read_it() {
+    let home = Household::of(opened());
+    let (peer, papers) = (home.peer(), home.add_papers());
+    let add_member = |name| peer.add_user(name, &["--role", "member"]);
+    let [tim, kim, reader] = ["tim", "kim", "sam"].map(add_member);
+    peer.runs(&format!(
+        "access tim --read sam; mv zoo/papers tim; share {papers}; mv tim/papers/sub/will kim"
+    ));
+    let earlier = tim.json(peer, "GET /links", "");
+    assert_ne!(earlier[0]["path"], "");
+    peer.wait_rounds("tree-update", 3);
+    let link = Login::default().json(peer, "POST /links", &json!({ "path": papers }).to_string());
+    let id = link["id"].as_str().expect("an id");
+    let listed = |member: &Login| {
+        let links = member.json(peer, "GET /links", "");
+        links.as_array().expect("a list").iter().find(|link| link["id"] == id).cloned()
+    };
+    let revoke = |member: &Login| member.ask(peer, &format!("DELETE /links/{id}"), "").0;
+    let shown = listed(&tim).expect("listed");
+    assert!(["path", "cid", "name", "url"]
+        .iter()
+        .all(|field| shown[field].as_str().is_none_or(str::is_empty)));
+    assert_eq!((listed(&reader), revoke(&reader)), (None, 404));
+    assert_eq!(revoke(&tim), 204);
+    assert_eq!([&tim, &kim].map(listed), [None, None]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_link_from_a_private_folder_keeps_no_admin_from_a_folder_that_has_become_common() {
+    let home = Household::of(opened());
+    let (peer, papers) = (home.peer(), home.add_papers());
+    peer.runs("mv zoo/papers boss; share boss/papers; mv boss/papers zoo");
+    assert_eq!(home.share_as(&home.admins[1], &papers), [true, true]);
+}

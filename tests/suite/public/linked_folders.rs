@@ -60,3 +60,75 @@ fn a_plain_pin_is_public_as_soon_as_a_private_link_to_it_ends() {
     board.runs(&revoking);
     becomes(true, || stranger.gets(&cid));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_link_does_not_withhold_a_common_folder_that_changes() {
+    for by_path in [false, true] {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        board.does(&["add", "-r", "--into", "ann", &cluster.local("papers", &[("letter", "hi")])]);
+        let [papers, letter] =
+            ["ann/papers", "ann/papers/letter"].map(|path| board.does(&["ls", "--cid", path]));
+        board.does(&["share", if by_path { "ann/papers" } else { &papers }]);
+        board.runs("mv ann/papers /");
+        becomes(true, || stranger.gets(&letter));
+        board.wait_rounds("tree-update", 3);
+        let later = board.put("papers/later", "more");
+        board.wait_rounds("tree-update", 3);
+        becomes([true; 2], || [&later, &letter].map(|cid| stranger.gets(cid)));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_deleted_file_that_a_link_keeps_withholds_no_other() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let papers =
+        board.does(&["add", "-rQ", &cluster.local("papers", &[("letter", "hi"), ("will", "to my cat")])]);
+    let [letter, will] = ["papers/letter", "papers/will"].map(|path| board.does(&["ls", "--cid", path]));
+    board.runs(&format!("share {papers}/letter; rm papers/will; removed --empty"));
+    let warns = |cid| String::from_utf8_lossy(&board.ctl(&["public", cid]).stderr).contains("is not shared");
+    assert!(warns(&papers) && !warns(&board.put("note", "common")));
+    board.wait_rounds("tree-update", 3);
+    board.runs("public --all");
+    becomes(true, || stranger.gets(&letter));
+    assert_withheld(board, &stranger, &will, "deleted");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_link_or_copy_splits_the_pin_of_a_common_folder_only_when_that_changes() {
+    for making_private in
+        ["share ann/papers; mv ann/papers /; cp papers/letter zoo", "mv ann/papers /; cp papers/letter ann"]
+    {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        let folder = cluster.local("papers", &[("letter", "hi"), ("note", "hello")]);
+        board.runs(&format!("mkdir zoo; add -r --into zoo {folder}; mv zoo/papers ann; removed --empty"));
+        let [papers, note] = ["ann/papers", "ann/papers/note"].map(|path| board.does(&["ls", "--cid", path]));
+        board.runs(making_private);
+        board.runs(&format!("add -r {}; mkdir other/new", cluster.local("other", &[("a", "other")])));
+        board.wait_rounds("tree-update", 3);
+        board.wait_rounds("tree-split-pins", 3);
+        board.does(&["pin", "ls", &papers]);
+        becomes(true, || stranger.gets(&papers));
+        board.runs("mkdir papers/new");
+        becomes([false, true], || [&papers, &note].map(|cid| stranger.gets(cid)));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_link_does_not_withhold_a_changed_folder_that_is_opened_to_everyone() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    let folder = cluster.local("papers", &[("letter", "hi")]);
+    board.runs(&format!("mkdir own; access own --owner ann; add -r --into own {folder}"));
+    let [papers, letter] = ["own/papers", "own/papers/letter"].map(|path| board.does(&["ls", "--cid", path]));
+    board.runs(&format!("share {papers}; mkdir own/papers/new"));
+    board.wait_rounds("tree-update", 3);
+    board.runs("access own --everyone");
+    becomes(true, || stranger.gets(&letter));
+}
