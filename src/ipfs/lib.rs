@@ -194,6 +194,15 @@ impl Block {
     }
 }
 
+/// How [`Ipfs::pin_if_here`] has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocalPinOutcome {
+    Pinned,
+    Refused,
+    /// Kubo waits for a collection to end, and for a missing block below the root.
+    TimedOut,
+}
+
 /// Whether a walk through a DAG has failed at a codec, hash, size or encoding that Kubo takes, but pinfold cannot read.
 pub fn is_unsupported(error: &Error) -> bool {
     matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt)
@@ -229,10 +238,10 @@ pub trait Ipfs: Send + Sync + 'static {
     fn is_cluster(&self) -> bool {
         false
     }
-    /// Pins content only if it is fully stored, fetching nothing, and returns whether it did. Nodes that
+    /// Pins content only if it is fully stored, fetching nothing. Nodes that
     /// implement [`Ipfs::set_wanted_content`] do not need this.
-    async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<bool> {
-        Ok(false)
+    async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<LocalPinOutcome> {
+        Ok(LocalPinOutcome::Refused)
     }
     /// Reads and hashes every block of this node's copy, fetching nothing, and returns whether it is intact.
     /// Damage to a pinned copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the

@@ -132,6 +132,9 @@ pub(super) fn from_seconds(seconds: Option<i64>) -> Timestamp {
 pub(super) fn check_cid(cid: &Cid) -> Result<()> {
     match cid.hash().digest().len() {
         ..=MAX_HASH => Ok(()),
+        size if cid.hash().code() != 0 => Err(Error::invalid(format!(
+            "{cid} has a hash of {size} bytes, but the cluster can pin at most {MAX_HASH}: add the content again with sha2-256"
+        ))),
         size => Err(Error::invalid(format!(
             "{cid} contains {size} bytes of content, but the cluster can pin at most {MAX_HASH} bytes inside a CID: add the \
              content again with a smaller --inline-limit"

@@ -449,6 +449,10 @@ fn limits_are_kept_on_both_sides() {
         ("allocation", with(&|p| p.allocations = vec![peer("a"); MAX_ALLOCATIONS + 1])),
         ("origin", with(&|p| p.origins = vec![address.clone(); MAX_ORIGINS + 1])),
         ("inside a CID", with(&|p| p.cid = inline(MAX_HASH + 1))),
+        (
+            "has a hash of",
+            with(&|p| p.cid = Cid::new_v1(0x55, cid::Hash::wrap(0x1e, &[7; MAX_HASH + 1]).unwrap())),
+        ),
         ("inside a CID", with(&|p| p.pin_update = Some(inline(MAX_HASH + 1)))),
         ("replication factor", with(&|p| p.replication_min = 0)),
         ("replication factor", with(&|p| p.replication_max = -2)),

@@ -49,8 +49,8 @@ use crate::hash_queue::verify_all;
 use crate::stall::{INCOMPLETE_IN_KUBO, NO_PROVIDER};
 use crate::unixfs::{self, hash, BlockGetter};
 use crate::{
-    Availability, Block, DamageSender, Ipfs, IpfsId, IpfsPin, NodeRun, PinProgress, PinTask, RepoFacts,
-    RepoStat,
+    Availability, Block, DamageSender, Ipfs, IpfsId, IpfsPin, LocalPinOutcome, NodeRun, PinProgress, PinTask,
+    RepoFacts, RepoStat,
 };
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
@@ -430,18 +430,19 @@ impl Ipfs for Kubo {
         }
     }
 
-    async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+    async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<LocalPinOutcome> {
         // Kubo drops the pin of a damaged copy when it fails to pin that again.
         if self.is_pinned(cid, PinMode::Recursive).await? {
-            return Ok(true);
+            return Ok(LocalPinOutcome::Pinned);
         }
         match self
             .pin_with_options("&offline=true", cid, mode, false, &(Arc::new(|_| {}) as PinProgress))
             .await
         {
-            Ok(()) => Ok(true),
+            Ok(()) => Ok(LocalPinOutcome::Pinned),
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
-            Err(_) => Ok(false),
+            Err(error) if error.kind() == Kind::Timeout => Ok(LocalPinOutcome::TimedOut),
+            Err(_) => Ok(LocalPinOutcome::Refused),
         }
     }
 

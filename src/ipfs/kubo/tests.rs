@@ -319,6 +319,16 @@ fn what_is_pinned_is_not_asked_for_again() {
 }
 
 #[test]
+fn a_local_pin_that_waits_in_vain_differs_from_a_refused_one() {
+    let pin = |reply| {
+        block_on(kubo(&FakeDaemon::start(&[("pin/add", reply)])).pin_if_here(&cid(), PinMode::Direct))
+    };
+    assert_eq!(pin(ScriptedReply::Nothing), Ok(LocalPinOutcome::TimedOut));
+    let refusal = ScriptedReply::Status(500, r#"{"Message":"not found locally"}"#.into());
+    assert_eq!(pin(refusal), Ok(LocalPinOutcome::Refused));
+}
+
+#[test]
 fn a_full_repository_takes_only_what_it_has() {
     let stat = |size| ScriptedReply::Json(format!("{{\"RepoSize\":{size},\"StorageMax\":30}}"));
     let with = |size, have| {

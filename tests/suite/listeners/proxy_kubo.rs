@@ -147,6 +147,41 @@ fn a_block_that_is_unpinned_while_it_is_queued_leaves_no_pin_in_kubo() {
 }
 
 #[test]
+#[ignore = "slow: waits for the pin's timeout"]
+fn a_put_fails_if_a_collection_on_kubo_outlasts_its_timeout() {
+    let Some(fold) = Proxied::with(1, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into();
+    }) else {
+        return;
+    };
+    let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let port: u16 =
+        kubo.api.to_string().rsplit('/').next().and_then(|port| port.parse().ok()).expect("a port");
+    let start = |call: &str, rest: &str| {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+        write!(stream, "POST /api/v0/{call} HTTP/1.1\r\nHost: 127.0.0.1\r\n{rest}").expect("sent");
+        stream
+    };
+    // The collection waits for this unfinished upload, and every pin for the collection.
+    let blocks = || kubo.ok(&["refs", "local"]).lines().count();
+    let before = blocks();
+    let form = "Content-Type: multipart/form-data; boundary=b\r\nContent-Length: 9000000\r\n\r\n\
+                --b\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\n";
+    let _upload = start("add?chunker=size-1024", &(form.to_owned() + &"x".repeat(1 << 20)));
+    support::files::becomes(true, || blocks() > before);
+    let _collection = start("repo/gc", "Content-Length: 0\r\n\r\n");
+    let (path, mut number) = (fold.cluster.path("block"), 0);
+    wait_for("a put that fails", PATIENCE, || {
+        number += 1;
+        std::fs::write(&path, number.to_string()).expect("file");
+        let output =
+            ipfs(peer, &["block", "put", "--pin", path.to_str().expect("UTF-8")]).output().expect("ipfs");
+        let words = String::from_utf8_lossy(&output.stderr).into_owned();
+        words.contains("but Kubo has not").then_some(()).ok_or(words)
+    });
+}
+
+#[test]
 #[ignore = "slow: CPU time"]
 fn the_ipfs_command_works_through_the_proxy() {
     let Some(fold) = Proxied::of(2) else { return };

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::{PinMode, Shortfall};
-use pinfold_ipfs::unixfs::{may_link, BlockGetter};
-use pinfold_ipfs::{copy_dag, is_unsupported};
+use pinfold_ipfs::unixfs::{links_of, BlockGetter};
+use pinfold_ipfs::{copy_dag, is_unsupported, LocalPinOutcome};
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_state::Pin;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ impl FileService {
     ) -> Result<Option<Shortfall>> {
         self.local.check_writable()?;
         let mut options = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
+        let mode = self.check_kubo_has(&cid, uploaded).await?;
         if self.local.holder_ids().len() < 2 {
-            self.check_kubo_has(&cid).await?;
             let pin = self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
-            return self.pin_in_kubo(&pin, uploaded).await.map(|()| None);
+            return self.pin_in_kubo(&pin, mode).await.map(|()| None);
         }
         if let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.allocations.is_empty()) {
             options.user_allocations = pin.allocations;
@@ -45,29 +45,33 @@ impl FileService {
         let pin = self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
         let shortfall = pending.shortfall;
         pending.done();
-        self.pin_in_kubo(&pin, uploaded).await.map(|()| shortfall)
+        self.pin_in_kubo(&pin, mode).await.map(|()| shortfall)
     }
 
     /// Has Kubo pin what was uploaded now, since a collection on Kubo itself could come before the tracker's turn.
-    async fn pin_in_kubo(&self, pin: &Pin, uploaded: PinMode) -> Result<()> {
+    async fn pin_in_kubo(&self, pin: &Pin, mode: PinMode) -> Result<()> {
         let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
         let is_plain_kubo = ipfs.embedded().is_none() && !ipfs.is_cluster();
-        if !is_plain_kubo || !pin.is_allocated_to(&self.local.me) || !ipfs.serves_blocks().await? {
+        if !is_plain_kubo || !pin.is_allocated_to(&self.local.me) {
             return Ok(());
         }
-        // What a new block links to need not be here. The tracker makes a direct pin recursive once it is.
-        let mode = if may_link(cid) { uploaded } else { PinMode::Recursive };
-        if self.local.tracker().pin_if_here(cid, mode).await? {
+        let is_whole = match self.local.tracker().pin_if_here(cid, mode).await? {
+            LocalPinOutcome::Pinned => true,
+            // A collection may still be on its way to these blocks.
+            LocalPinOutcome::TimedOut => false,
+            // If Kubo has had another reason, the pin's status shows it.
+            LocalPinOutcome::Refused => match ipfs.verify(cid, mode).await {
+                Err(error) if is_unsupported(&error) => true,
+                verified => verified?,
+            },
+        };
+        if is_whole {
             return Ok(());
         }
-        // If Kubo has had another reason, the pin's status shows it.
-        match ipfs.verify(cid, mode).await {
-            Ok(false) => Err(Error::ipfs(format!(
-                "the cluster has pinned {cid}, but Kubo has collected or damaged a block of it: upload it again"
-            ))),
-            Err(error) if !is_unsupported(&error) => Err(error),
-            Ok(true) | Err(_) => Ok(()),
-        }
+        Err(Error::ipfs(format!(
+            "the cluster has pinned {cid}, but Kubo has not, perhaps because of a garbage collection there: upload it again \
+             after that"
+        )))
     }
 
     fn uploaded_blocks(&self) -> Result<Arc<dyn BlockGetter>> {
@@ -75,15 +79,17 @@ impl FileService {
         Ok(if self.local.ipfs.embedded().is_some() { blocks } else { Arc::new(KuboBlocks(blocks)) })
     }
 
-    /// Spares the cluster a pin of a block that is damaged, or that a collection on Kubo itself has deleted.
-    async fn check_kubo_has(&self, cid: &Cid) -> Result<()> {
+    /// Refuses a root that Kubo has damaged or collected. Returns the mode in which Kubo can pin the upload at once: what
+    /// a single block links to need not be here, so the tracker makes that pin recursive later.
+    async fn check_kubo_has(&self, cid: &Cid, uploaded: PinMode) -> Result<PinMode> {
         if self.local.ipfs.embedded().is_some() {
-            return Ok(());
+            return Ok(uploaded);
         }
-        match self.uploaded_blocks()?.get(cid).await {
-            Err(error) if is_unsupported(&error) => Ok(()),
-            read => read.map(drop),
-        }
+        let is_leaf = match self.uploaded_blocks()?.get(cid).await {
+            Err(error) if is_unsupported(&error) => false,
+            block => links_of(cid, &block?).is_ok_and(|links| links.is_empty()),
+        };
+        Ok(if is_leaf { PinMode::Recursive } else { uploaded })
     }
 }
 
