@@ -246,7 +246,7 @@ impl StreamedResponse {
         self.is_folder
     }
 
-    /// Whether an archive lacks files that the caller may not read, or a CID is not shared despite its new mark.
+    /// Whether an archive lacks files that the caller may not read, or a new public mark publishes nothing.
     pub fn is_withheld(&self) -> bool {
         self.is_withheld
     }

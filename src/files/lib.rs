@@ -349,9 +349,10 @@ impl Files {
         if ops.iter().any(places) && self.service.local.cluster_version() >= version::SUCCESSION {
             ops.insert(0, Op::Actor(self.principal.actor()));
         }
-        // Removing a bundled file withholds its folder's pin from the public network. Request a review, which
-        // gives the other files their own pins.
-        let is_bundled = |id| self.tree.node(id).is_ok_and(|node| node.is_some_and(|node| node.is_bundled()));
+        // Removing a file of an added folder withholds that folder's pin from the public network. Request a review,
+        // which gives the other files and the copies their own pins.
+        let may_have_bundled_files = |node: Node| node.is_bundled() || node.is_folder() && node.files() > 0;
+        let is_bundled = |id| self.tree.node(id).is_ok_and(|node| node.is_some_and(may_have_bundled_files));
         if ops.iter().any(|op| matches!(op, Op::Remove { what, .. } if self.service.network.may_share_everything() && is_bundled(what.id))) {
             ops.push(Op::Review);
         }

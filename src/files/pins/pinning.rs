@@ -12,8 +12,8 @@ use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::pins::update::keep_later_expiry;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::{
-    AddedClaim, Claim, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED, LINKED,
-    REMOVED, ROOT,
+    AddedClaim, Claim, EntryKind, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED,
+    LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{mark_in, ClaimShares, Pin, PinMode, PinRequest, RequestId};
 
@@ -30,13 +30,15 @@ impl Files {
     }
 
     /// Refuses if a pin keeps a file that the viewer may not change, and returns whether any entry has been checked. A
-    /// link may be restricted as a precaution, or outlast a restriction, so it counts only if no file or open claim says more. Blocks.
+    /// link can outlast a restriction, so it counts only if no file is left. One to the CID itself may be restricted only as
+    /// a precaution, so an open claim outweighs it too. Blocks.
     pub(crate) fn check_entries(&self, cid: &Cid) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
         let mut has_checked = false;
         for cid in crate::rights::access::forms_of(cid) {
+            let is_open = self.has_open_claim(&cid)?;
             let (mut has_forbidden_link, mut has_files) = (false, false);
             let has_forbidden_file = self.tree.any_user(&cid, |path| {
                 if path.area() == DISCARDED || path.remnant().is_some() {
@@ -46,7 +48,8 @@ impl Files {
                 has_files |= [ROOT, REMOVED].contains(&path.area());
                 let is_forbidden = !self.is_permitted(&path)?;
                 let is_link = path.area() == LINKED;
-                has_forbidden_link |= is_forbidden && is_link;
+                let is_outweighed = is_open && matches!(path.node.body, EntryKind::Pinned { .. });
+                has_forbidden_link |= is_forbidden && is_link && !is_outweighed;
                 Ok(is_forbidden && !is_link)
             })?;
             if has_forbidden_file {
@@ -54,7 +57,7 @@ impl Files {
                     "{cid} is in a folder that you may not change: use the path of your own file"
                 )));
             }
-            if has_forbidden_link && !has_files && !self.has_open_claim(&cid)? {
+            if has_forbidden_link && !has_files {
                 return Err(Error::forbidden(format!(
                     "{cid} has a share link that you may not change: use the path of your own file, or end that link \
                      with `pinfold share rm`"

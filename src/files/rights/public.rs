@@ -224,7 +224,7 @@ impl Files {
         Ok(ClaimShares::of(&self.tree, &pin)?.files.is_some_and(|files| files.public == Some(true)))
     }
 
-    /// Marks a pin for a client, and returns whether a public board shares it now.
+    /// Marks a pin for a client, and returns whether that pin is public now.
     #[boxed]
     pub async fn mark_requested_pin(&self, cid: Cid, public: bool) -> Result<bool> {
         self.principal.check_admin("publish")?;

@@ -148,8 +148,8 @@ fn show(peer: &OwnApi, encoding: Encoding) -> Outcome {
     encoding.print_json(&json!(status))
 }
 
-const NOT_SHARED: &str =
-    "This CID is not shared, because no complete file or folder outside Removed has it: mark a path instead.";
+const IDLE_MARK: &str =
+    "This mark publishes nothing, because no complete file or folder outside Removed uses this pin: mark a path instead.";
 
 fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome {
     let mut state = if public { "public" } else { "private" }.to_owned();
@@ -158,7 +158,7 @@ fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome 
     if let Ok(cid) = content::cid(what) {
         let method = if public { &Method::POST } else { &Method::DELETE };
         let is_withheld = peer.send_and_check_withheld(method, &format!("/public/{cid}"))?;
-        notes.extend(is_withheld.then(|| NOT_SHARED.to_owned()));
+        notes.extend(is_withheld.then(|| IDLE_MARK.to_owned()));
     } else {
         let file = address(&tree_path(what)?);
         let stores_no_mark = !public

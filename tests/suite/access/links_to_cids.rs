@@ -248,3 +248,17 @@ fn a_link_from_a_private_folder_keeps_no_admin_from_a_folder_that_has_become_com
     peer.runs("mv zoo/papers boss; share boss/papers; mv boss/papers zoo");
     assert_eq!(home.share_as(&home.admins[1], &papers), [true, true]);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_lets_no_admin_publish_what_a_private_link_keeps() {
+    let home = Household::of(opened());
+    let (peer, folder) = (home.peer(), home.cluster.local("papers", &FILES));
+    let papers = peer.does(&["add", "-rQ", &folder]);
+    peer.runs(&format!("pin rm {papers}; removed --empty"));
+    peer.wait_rounds("tree-update", 3);
+    peer.runs(&format!("pin add --mode direct {papers}; add -r --into boss {folder}; share boss/papers"));
+    peer.runs("rm boss/papers; removed --empty");
+    peer.wait_rounds("tree-update", 3);
+    assert_eq!(home.admins[1].ask(peer, &format!("POST /public/{papers}"), "").0, 403);
+}

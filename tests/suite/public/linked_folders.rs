@@ -89,7 +89,8 @@ fn a_deleted_file_that_a_link_keeps_withholds_no_other() {
         board.does(&["add", "-rQ", &cluster.local("papers", &[("letter", "hi"), ("will", "to my cat")])]);
     let [letter, will] = ["papers/letter", "papers/will"].map(|path| board.does(&["ls", "--cid", path]));
     board.runs(&format!("share {papers}/letter; rm papers/will; removed --empty"));
-    let warns = |cid| String::from_utf8_lossy(&board.ctl(&["public", cid]).stderr).contains("is not shared");
+    let warns =
+        |cid| String::from_utf8_lossy(&board.ctl(&["public", cid]).stderr).contains("publishes nothing");
     assert!(warns(&papers) && !warns(&board.put("note", "common")));
     board.wait_rounds("tree-update", 3);
     board.runs("public --all");
@@ -131,4 +132,23 @@ fn a_private_link_does_not_withhold_a_changed_folder_that_is_opened_to_everyone(
     board.wait_rounds("tree-update", 3);
     board.runs("access own --everyone");
     becomes(true, || stranger.gets(&letter));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn removing_an_added_folder_does_not_withhold_the_copies_of_its_files() {
+    for (copying, removed) in
+        [("cp zoo/papers /; rm papers/note", "zoo/papers"), ("cp zoo/papers/letter /", "zoo")]
+    {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        let folder = cluster.local("papers", &[("letter", "hi"), ("note", "hello")]);
+        board.runs(&format!("mkdir zoo; add -r --into zoo {folder}; {copying}"));
+        let [letter, note] =
+            ["letter", "note"].map(|name| board.does(&["ls", "--cid", &format!("zoo/papers/{name}")]));
+        board.wait_rounds("tree-update", 3);
+        board.does(&["rm", removed]);
+        assert_withheld(board, &stranger, &note, removed);
+        becomes(true, || stranger.gets(&letter));
+    }
 }
