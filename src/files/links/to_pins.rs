@@ -105,7 +105,8 @@ impl Files {
         self.service.local.consensus().majority().await?;
         let files = self.clone();
         runtime::unblock(move || {
-            if files.check_entries(&cid)? {
+            // Any file outweighs other links, since the content is checked below.
+            if files.check_entries(&cid, false)? {
                 return Ok(());
             }
             // A replaced file, or one that a restore has not brought back yet, has no entry to check.

@@ -26,26 +26,28 @@ impl Files {
     pub(crate) fn check_claim(&self, cid: &Cid, mark: Option<bool>) -> Result<()> {
         self.check_cid(cid)?;
         self.check_bundled(cid)?;
-        mark.map_or(Ok(()), |_| self.check_entries(cid).map(drop))
+        mark.map_or(Ok(()), |publishes| self.check_entries(cid, publishes).map(drop))
     }
 
-    /// Refuses if a pin keeps a file that the viewer may not change, and returns whether any entry has been checked. A
-    /// link can outlast a restriction, so it counts only if no file is left. One to the CID itself may be restricted only as
-    /// a precaution, so an open claim outweighs it too. Blocks.
-    pub(crate) fn check_entries(&self, cid: &Cid) -> Result<bool> {
+    /// Refuses if a pin keeps a file that the viewer may not change, and returns whether any entry has been checked. Blocks.
+    ///
+    /// A link can outlast a restriction, so any file outweighs it. If the caller `publishes` the CID, only an entry with all
+    /// of its content does. A link to the CID itself may be restricted only as a precaution, so an open claim does too.
+    pub(crate) fn check_entries(&self, cid: &Cid, publishes: bool) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
         let mut has_checked = false;
         for cid in crate::rights::access::forms_of(cid) {
             let is_open = self.has_open_claim(&cid)?;
-            let (mut has_forbidden_link, mut has_files) = (false, false);
+            let (mut has_forbidden_link, mut ignores_links) = (false, false);
             let has_forbidden_file = self.tree.any_user(&cid, |path| {
                 if path.area() == DISCARDED || path.remnant().is_some() {
                     return Ok(false);
                 }
                 has_checked = true;
-                has_files |= [ROOT, REMOVED].contains(&path.area());
+                ignores_links |=
+                    [ROOT, REMOVED].contains(&path.area()) && (!publishes || path.has_all_of(&cid));
                 let is_forbidden = !self.is_permitted(&path)?;
                 let is_link = path.area() == LINKED;
                 let is_outweighed = is_open && matches!(path.node.body, EntryKind::Pinned { .. });
@@ -57,7 +59,7 @@ impl Files {
                     "{cid} is in a folder that you may not change: use the path of your own file"
                 )));
             }
-            if has_forbidden_link && !has_files {
+            if has_forbidden_link && !ignores_links {
                 return Err(Error::forbidden(format!(
                     "{cid} has a share link that you may not change: use the path of your own file, or end that link \
                      with `pinfold share rm`"
@@ -71,15 +73,20 @@ impl Files {
         self.service.local.find(cid)?.map_or(Ok(false), |pin| pin.has_open_claim_in(&self.tree))
     }
 
+    /// Refuses a change that publishes nothing, if the viewer may not change the pin's files.
+    pub async fn check_pin(&self, cid: Cid) -> Result<()> {
+        self.check_marking(cid, false).await
+    }
+
     /// Catches up with a majority, then runs `check_entries` off the executor.
     #[boxed]
-    pub async fn check_pin(&self, cid: Cid) -> Result<()> {
+    pub(crate) async fn check_marking(&self, cid: Cid, public: bool) -> Result<()> {
         if self.principal.viewer == Viewer::Board {
             return Ok(());
         }
         self.service.local.consensus().majority().await?;
         let files = self.clone();
-        runtime::unblock(move || files.check_entries(&cid)).await.map(drop)
+        runtime::unblock(move || files.check_entries(&cid, public)).await.map(drop)
     }
 
     /// Refuses options that the viewer may not pin a CID with.
@@ -92,7 +99,7 @@ impl Files {
         }
         let source = options.pin_update.map(|source| self.service.local.find(&source)).transpose()?.flatten();
         match mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {
-            Some(_) => self.check_pin(cid).await,
+            Some(public) => self.check_marking(cid, public).await,
             None => Ok(()),
         }
     }

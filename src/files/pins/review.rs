@@ -1,6 +1,7 @@
 //! The leader makes pins match what their entries need: their numbers of copies, and no content that was
 //! deleted for good.
 
+use super::separation::Separation;
 use crate::Files;
 use cid::Cid;
 use futures::TryStreamExt as _;
@@ -22,8 +23,7 @@ struct PinRequirement {
     /// The pin is a folder's, and keeps files that want different numbers of copies, or that have left a
     /// restricted folder.
     is_mixed: bool,
-    /// Everybody sees the pin, and it keeps private files.
-    is_revealing: bool,
+    separation: Option<Separation>,
     /// The pin belongs to a folder that has changed, and may keep files that are gone.
     is_outdated: bool,
 }
@@ -53,6 +53,10 @@ struct PinUsage {
     has_link_to_part: bool,
     /// A folder in the tree or in Removed has the pin's CID.
     has_folder: bool,
+    /// Such a folder can be restored from Removed.
+    has_removed_folder: bool,
+    /// Some entry is in a common folder, but not in one that has all of the content.
+    has_common_strays: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless the number
     /// varies within the folder.
     whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
@@ -67,25 +71,24 @@ impl Files {
         let mut findings = runtime::unblocked(PinReader::new(self.tree.0.clone()).iter().filter_map(judge));
         let mut batch = OpBatch::default();
         let mut unfit = Vec::new();
-        while let Some(PinRequirement { pin, factors, is_mixed, is_revealing, is_outdated }) =
+        while let Some(PinRequirement { pin, factors, is_mixed, separation, is_outdated }) =
             findings.try_next().await?
         {
             if let Some(factors) = factors {
                 self.push(&mut batch, vec![self.recount(&pin, factors, Some(asked.clone()))]).await?;
             }
-            if is_mixed || is_revealing || is_outdated {
-                unfit.push((pin, is_mixed, is_revealing, is_outdated));
+            if is_mixed || separation.is_some() || is_outdated {
+                unfit.push((pin, is_mixed, separation, is_outdated));
             }
         }
         // Replacing a pin can ask for the next review, so it comes last.
         self.commit(batch.take()).await?;
-        for (pin, is_mixed, is_revealing, is_outdated) in unfit {
+        for (pin, is_mixed, separation, is_outdated) in unfit {
             // A separation asks for another review, which prunes the pin.
-            if is_revealing
-                && !self.is_being_replaced(&pin.cid)?
-                && Box::pin(self.separate_private(&pin)).await?
-            {
-                continue;
+            if let Some(separation) = separation {
+                if !self.is_being_replaced(&pin.cid)? && Box::pin(self.separate(&pin, separation)).await? {
+                    continue;
+                }
             }
             if self.is_being_replaced(&pin.cid)? || is_outdated && Box::pin(self.prune(&pin, &asked)).await? {
                 continue;
@@ -151,6 +154,11 @@ impl Files {
                 is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
             users.has_removed |= is_removed || path.outlasts_moved_file(&self.tree)?;
             users.has_folder |= !is_part && [ROOT, REMOVED].contains(&path.area()) && path.node.is_folder();
+            users.has_removed_folder |= !is_part
+                && path.area() == REMOVED
+                && path.node.is_folder()
+                && path.remnant().is_none()
+                && path.is_promised();
             if let Some(origin) =
                 path.top().and_then(|top| top.origin.as_ref()).filter(|_| is_removed && path.is_promised())
             {
@@ -172,6 +180,7 @@ impl Files {
                         .take_if(|known| *known != requested);
                 } else {
                     users.has_strays = true;
+                    users.has_common_strays |= is_common(path.access());
                 }
             }
             Ok(false)
@@ -219,14 +228,21 @@ impl Files {
             && users.has_strays
             && self.service.network.may_share_everything()
             && !self.is_shared_through_folder(&pin, &users)?;
-        let is_mixed =
-            may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
+        let is_mixed = may_change
+            && (users.wanted_copies.len() > 1 && !is_all_needed
+                || is_scattered
+                || is_withheld && !users.has_removed_folder);
         let is_revealing = may_change
             && !is_mixed
             && users.has_strays
             && users.permissions.len() > 1
             && self.service.local.checks_claims()
             && !self.private_content_of(&pin.cid)?.is_empty();
+        let separation = if is_withheld && !is_mixed && users.has_common_strays {
+            Some(Separation::CommonCopies)
+        } else {
+            is_revealing.then_some(Separation::PrivateFiles)
+        };
         let is_outdated = may_change
             && (!users.is_whole
                 || may_be_half_restored
@@ -245,11 +261,11 @@ impl Files {
             users.for_removed.map(|had| if had.highest(files.copies) == had { files.copies } else { had });
         let factors = kept.map_or(factors, |kept| kept.highest(factors));
         let factors = (factors != files.copies).then_some(factors);
-        Ok((is_mixed || is_revealing || is_outdated || factors.is_some()).then(|| PinRequirement {
+        Ok((is_mixed || separation.is_some() || is_outdated || factors.is_some()).then(|| PinRequirement {
             pin: Box::new(pin),
             factors,
             is_mixed,
-            is_revealing,
+            separation,
             is_outdated,
         }))
     }

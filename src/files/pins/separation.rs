@@ -1,5 +1,6 @@
 //! Takes private files out of the pin of a common folder, which others must be able to back up whole. They get
-//! pins of their own on the same holders, and the next review prunes the folder's.
+//! pins of their own on the same holders, and the next review prunes the folder's. Common copies leave the pin of a
+//! removed folder in the same way.
 
 use crate::Files;
 use cid::Cid;
@@ -11,6 +12,15 @@ use pinfold_state::tree::{
 };
 use pinfold_state::Pin;
 use std::collections::HashSet;
+
+/// What has to leave the pin of a folder.
+#[derive(Clone, Copy)]
+pub(super) enum Separation {
+    /// Everybody sees the pin, and it keeps private files.
+    PrivateFiles,
+    /// The folder in Removed withholds them from the public network. A split would take its CID, which a restore needs.
+    CommonCopies,
+}
 
 impl Files {
     /// The fingerprints of a pin's content that none of its common files has. Blocks.
@@ -58,10 +68,25 @@ impl Files {
         Ok(if common_files < content.len() { common } else { private })
     }
 
+    /// The entries of a pin in common folders, unless they are in a folder that has its CID. Blocks.
+    fn common_copies(&self, pin: &Cid) -> Result<Vec<EntryId>> {
+        let mut copies = Vec::new();
+        self.tree.any_user(pin, |path| {
+            let is_copy = path.area() == ROOT && is_common(path.access()) && !path.has_all_of(pin);
+            copies.extend(is_copy.then_some(path.node.id));
+            Ok(false)
+        })?;
+        Ok(copies)
+    }
+
     /// Returns whether any entry has left the pin.
-    pub(super) async fn separate_private(&self, pin: &Pin) -> Result<bool> {
+    pub(super) async fn separate(&self, pin: &Pin, separation: Separation) -> Result<bool> {
         let (files, cid, mut batch, mut has_changed) = (self.clone(), pin.cid, OpBatch::default(), false);
-        let side = runtime::unblock(move || files.smaller_side(&cid)).await?;
+        let side = runtime::unblock(move || match separation {
+            Separation::PrivateFiles => files.smaller_side(&cid),
+            Separation::CommonCopies => files.common_copies(&cid),
+        })
+        .await?;
         // A restore may have begun to fill a folder since the pin was judged.
         if deleted_files::awaits_entries(&self.tree, &cid)? {
             return Ok(false);

@@ -244,7 +244,7 @@ impl Files {
     #[boxed]
     pub async fn mark_pin(&self, cid: Cid, public: bool) -> Result<()> {
         self.principal.check_admin("publish")?;
-        self.check_pin(cid).await?;
+        self.check_marking(cid, public).await?;
         self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), public)).await?;
         self.audit_mark(&cid, public).await;
         if public {

@@ -203,6 +203,7 @@ fn a_hidden_link_keeps_no_admin_from_the_former_cid_of_a_common_folder_or_from_a
     assert_eq!(home.share(&papers), [false, false]);
     let unpublish = || home.admins[1].ask(peer, &format!("DELETE /public/{papers}"), "").0;
     assert_eq!(unpublish(), 204);
+    assert_eq!(home.admins[1].ask(peer, &format!("POST /public/{papers}"), "").0, 403);
     peer.runs("rm zoo/papers; removed --empty");
     peer.wait_rounds("tree-update", 3);
     assert_eq!(unpublish(), 403);

@@ -136,7 +136,7 @@ fn a_private_link_does_not_withhold_a_changed_folder_that_is_opened_to_everyone(
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn removing_an_added_folder_does_not_withhold_the_copies_of_its_files() {
+fn a_removed_folder_keeps_its_cid_and_does_not_withhold_the_copies_of_its_files() {
     for (copying, removed) in
         [("cp zoo/papers /; rm papers/note", "zoo/papers"), ("cp zoo/papers/letter /", "zoo")]
     {
@@ -150,5 +150,11 @@ fn removing_an_added_folder_does_not_withhold_the_copies_of_its_files() {
         board.does(&["rm", removed]);
         assert_withheld(board, &stranger, &note, removed);
         becomes(true, || stranger.gets(&letter));
+        board.wait_rounds("tree-update", 3);
+        board.wait_rounds("tree-split-pins", 3);
+        board.does(&["removed", "--restore", removed]);
+        let papers = board.does(&["ls", "--cid", "zoo/papers"]);
+        board.does(&["pin", "ls", &papers]);
+        becomes([true; 2], || [&papers, &note].map(|cid| stranger.gets(cid)));
     }
 }
