@@ -55,8 +55,8 @@ struct PinUsage {
     has_folder: bool,
     /// Such a folder can be restored from Removed.
     has_removed_folder: bool,
-    /// Some entry is in a common folder, but not in one that has all of the content.
-    has_common_strays: bool,
+    /// See [`Files::is_common_copy`].
+    has_common_copies: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless the number
     /// varies within the folder.
     whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
@@ -146,6 +146,7 @@ impl Files {
                 let access = self.tree.access(&path)?;
                 users.permissions.extend((!users.permissions.contains(&access)).then_some(access));
             }
+            users.has_common_copies = users.has_common_copies || self.is_common_copy(&path, &cid)?;
             if path.area() == LINKED {
                 users.has_private_link |= !is_common(self.tree.access(&path)?.as_ref());
                 users.has_link_to_part |= path.node.is_link_to_part();
@@ -180,7 +181,6 @@ impl Files {
                         .take_if(|known| *known != requested);
                 } else {
                     users.has_strays = true;
-                    users.has_common_strays |= is_common(path.access());
                 }
             }
             Ok(false)
@@ -223,22 +223,23 @@ impl Files {
         // So would a link that is private, or that keeps deleted files without sharing them.
         let is_withheld_by_link = users.has_private_link && has_common
             || users.has_link_to_part && deleted_files::are_in(&self.tree, &pin.cid)?;
+        let spares_folder = users.has_removed_folder && has_common && !has_private;
         let is_withheld = may_change
             && (users.has_removed || has_private || is_withheld_by_link)
-            && users.has_strays
+            && (users.has_strays || spares_folder && users.has_common_copies)
             && self.service.network.may_share_everything()
             && !self.is_shared_through_folder(&pin, &users)?;
         let is_mixed = may_change
             && (users.wanted_copies.len() > 1 && !is_all_needed
                 || is_scattered
-                || is_withheld && !users.has_removed_folder);
+                || is_withheld && !spares_folder);
         let is_revealing = may_change
             && !is_mixed
             && users.has_strays
             && users.permissions.len() > 1
             && self.service.local.checks_claims()
             && !self.private_content_of(&pin.cid)?.is_empty();
-        let separation = if is_withheld && !is_mixed && users.has_common_strays {
+        let separation = if is_withheld && !is_mixed && users.has_common_copies {
             Some(Separation::CommonCopies)
         } else {
             is_revealing.then_some(Separation::PrivateFiles)

@@ -8,7 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::tree::{
     content_fingerprint, deleted_files, inherits_mark, is_common, pin_of_part, EntryId, Lookup as _,
-    NodePath, Op, OpBatch, StoredCid, REMOVED, ROOT,
+    NodePath, Op, OpBatch, StoredCid, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use std::collections::HashSet;
@@ -68,12 +68,17 @@ impl Files {
         Ok(if common_files < content.len() { common } else { private })
     }
 
-    /// The entries of a pin in common folders, unless they are in a folder that has its CID. Blocks.
+    /// Whether everybody may read an entry in the tree or in a link, and no folder around it has the CID of its pin.
+    pub(super) fn is_common_copy(&self, path: &NodePath, pin: &Cid) -> Result<bool> {
+        let is_part = [ROOT, LINKED].contains(&path.area()) && !path.has_all_of(pin);
+        Ok(is_part && is_common(self.tree.access(path)?.as_ref()))
+    }
+
+    /// Blocks.
     fn common_copies(&self, pin: &Cid) -> Result<Vec<EntryId>> {
         let mut copies = Vec::new();
         self.tree.any_user(pin, |path| {
-            let is_copy = path.area() == ROOT && is_common(path.access()) && !path.has_all_of(pin);
-            copies.extend(is_copy.then_some(path.node.id));
+            copies.extend(self.is_common_copy(&path, pin)?.then_some(path.node.id));
             Ok(false)
         })?;
         Ok(copies)

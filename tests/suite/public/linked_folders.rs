@@ -158,3 +158,26 @@ fn a_removed_folder_keeps_its_cid_and_does_not_withhold_the_copies_of_its_files(
         becomes([true; 2], || [&papers, &note].map(|cid| stranger.gets(cid)));
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_link_keeps_its_content_public_beside_a_whole_folder_in_removed() {
+    for by_path in [true, false] {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        let folder = cluster.local("papers", &[("letter", "hi"), ("note", "hello")]);
+        board.runs(&format!("mkdir zoo; add -r --into zoo {folder}"));
+        let [papers, letter] =
+            ["zoo/papers", "zoo/papers/letter"].map(|path| board.does(&["ls", "--cid", path]));
+        board.runs(&if by_path {
+            "share zoo/papers/letter; rm zoo".to_owned()
+        } else {
+            format!("cp zoo/papers /; rm papers; share {papers}; mv zoo/papers/note ann")
+        });
+        board.wait_rounds("tree-update", 3);
+        let later = board.put("later", "more");
+        becomes([true; 2], || {
+            [&later, if by_path { &letter } else { &papers }].map(|cid| stranger.gets(cid))
+        });
+    }
+}
