@@ -223,23 +223,25 @@ impl Files {
         // So would a link that is private, or that keeps deleted files without sharing them.
         let is_withheld_by_link = users.has_private_link && has_common
             || users.has_link_to_part && deleted_files::are_in(&self.tree, &pin.cid)?;
-        let spares_folder = users.has_removed_folder && has_common && !has_private;
+        let is_all_common = has_common && !has_private;
         let is_withheld = may_change
             && (users.has_removed || has_private || is_withheld_by_link)
-            && (users.has_strays || spares_folder && users.has_common_copies)
+            && (users.has_strays || is_all_common && users.has_removed && users.has_common_copies)
             && self.service.network.may_share_everything()
             && !self.is_shared_through_folder(&pin, &users)?;
         let is_mixed = may_change
             && (users.wanted_copies.len() > 1 && !is_all_needed
                 || is_scattered
-                || is_withheld && !spares_folder);
+                || is_withheld && users.has_strays && !(is_all_common && users.has_removed_folder));
         let is_revealing = may_change
             && !is_mixed
             && users.has_strays
             && users.permissions.len() > 1
             && self.service.local.checks_claims()
             && !self.private_content_of(&pin.cid)?.is_empty();
-        let separation = if is_withheld && !is_mixed && users.has_common_copies {
+        // Copies would inherit a private mark, and only withhold other claims with it.
+        let frees_copies = is_withheld && users.has_common_copies && pin.private_mark().is_none();
+        let separation = if frees_copies && !is_mixed {
             Some(Separation::CommonCopies)
         } else {
             is_revealing.then_some(Separation::PrivateFiles)

@@ -181,3 +181,27 @@ fn a_link_keeps_its_content_public_beside_a_whole_folder_in_removed() {
         });
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn removing_a_changed_or_marked_folder_leaves_its_linked_file_public() {
+    for is_marked in [false, true] {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        let folder = cluster.local("papers", &[("letter", "hi"), ("note", "hello")]);
+        board.runs(&format!("mkdir zoo; add -r --into zoo {folder}"));
+        let [letter, note] =
+            ["letter", "note"].map(|name| board.does(&["ls", "--cid", &format!("zoo/papers/{name}")]));
+        let papers = board.does(&["ls", "--cid", "zoo/papers"]);
+        // The mark of the folder must not reach the plain pin through the link.
+        let change = if is_marked {
+            format!("private {papers}; pin add {letter}")
+        } else {
+            "mkdir zoo/papers/new".into()
+        };
+        board.runs(&format!("{change}; share zoo/papers/letter; rm zoo"));
+        board.wait_rounds("tree-update", 3);
+        assert_withheld(board, &stranger, &note, &change);
+        becomes(true, || stranger.gets(&letter));
+    }
+}
