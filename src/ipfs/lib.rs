@@ -203,7 +203,8 @@ pub enum LocalPinOutcome {
     TimedOut,
 }
 
-/// Whether a walk through a DAG has failed at a codec, hash, size or encoding that Kubo takes, but pinfold cannot read.
+/// Whether a walk through a DAG has failed at a block that may be intact, but that pinfold cannot read: because of its codec,
+/// hash, size or encoding, or because another board of a lower cluster holds it.
 pub fn is_unsupported(error: &Error) -> bool {
     matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt)
 }

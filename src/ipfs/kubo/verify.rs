@@ -55,16 +55,13 @@ impl Kubo {
         walk.begin(*root);
         let mut skipped = None;
         while let Some(cid) = walk.next_unvisited() {
-            let state = match self.stored(&cid).await {
-                // Another board of the lower cluster may hold it.
-                Ok(BlockState::Missing) if pinned && self.client.is_cluster() => {
-                    Ok(self.fetch(&cid).await.map_or(BlockState::Missing, BlockState::Whole))
-                }
-                state => state,
-            };
-            let followed = match state {
+            let followed = match self.stored(&cid).await {
                 Ok(BlockState::Whole(block)) if mode == PinMode::Recursive => walk.arrived(&cid, &block),
                 Ok(BlockState::Whole(_)) => Ok(()),
+                // Another of its boards may hold it. A fetch would prove nothing, since any cluster can answer that.
+                Ok(BlockState::Missing) if pinned && self.client.is_cluster() => Err(Error::invalid(format!(
+                    "the contacted board of the lower cluster does not hold block {cid}: give that board a copy of {root}"
+                ))),
                 Ok(_) => {
                     if pinned {
                         self.report_damaged(root).await;
@@ -203,13 +200,10 @@ impl Kubo {
         }
     }
 
-    async fn fetch(&self, cid: &Cid) -> Result<Bytes> {
-        let waiting = format!("the search for block {cid}");
-        runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await
-    }
-
     async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
-        let block = self.fetch(cid).await?;
+        let waiting = format!("the search for block {cid}");
+        let block =
+            runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await?;
         self.reporter.report(Damage::Blocks { found: 0, repaired: 1 }).await;
         Ok(block)
     }

@@ -14,7 +14,10 @@ use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::{FilePage, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
+use pinfold_ipfs::unixfs::links_of;
+use pinfold_ipfs::{
+    FilePage, IpfsPin, LocalPinOutcome, ReleaseGuard, WantedContent, WantedRoot, WantedWhere,
+};
 use pinfold_state::private_garbage::last_private_garbage;
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
 use pinfold_tracker::{plan, StatusFilter};
@@ -237,7 +240,16 @@ impl PinService {
             let Some(page) = page? else { return Ok(()) };
             let pin = |cid: Cid| async move {
                 let Some(pin) = self.local.find(&cid)? else { return Ok(()) };
-                self.local.tracker().pin_if_here(&cid, pin.mode).await.map(drop)
+                let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
+                // The root may be an upload whose links have not arrived, and nothing else keeps it.
+                let keeps_root = outcome != LocalPinOutcome::Pinned
+                    && pin.mode == PinMode::Recursive
+                    && !self.local.ipfs.is_cluster()
+                    && self.is_plain_fetch(&pin)?;
+                if keeps_root {
+                    self.local.tracker().pin_if_here(&cid, PinMode::Direct).await?;
+                }
+                Ok(())
             };
             let cids = page.iter().filter_map(|row| Cid::try_from(row.key.as_slice()).ok());
             let pins: Vec<_> = cids.map(pin).collect();
@@ -279,15 +291,17 @@ impl PinService {
         Ok(())
     }
 
+    /// A daemon fetches plain pins from the public network, and one that it cannot finish must not block all collections.
+    fn is_plain_fetch(&self, pin: &Pin) -> Result<bool> {
+        Ok(pin.is_allocated_to(&self.local.me)
+            && !self.local.tree().has_files(&pin.cid)?
+            && !self.local.tracker().may_have_had(&pin.cid.to_bytes())?)
+    }
+
     async fn daemon_would_drop(&self, pin: &Pin) -> Result<bool> {
         let local = &self.local;
-        // A daemon fetches plain pins from the public network, and one that it cannot finish must not block
-        // all collections.
-        let is_plain_fetch = pin.is_allocated_to(&local.me)
-            && !local.tree().has_files(&pin.cid)?
-            && !local.tracker().may_have_had(&pin.cid.to_bytes())?;
         if pin.kind == PinType::Meta
-            || is_plain_fetch
+            || self.is_plain_fetch(pin)?
             || local.tracker().held(&pin.cid.to_bytes())? == Some(true)
         {
             return Ok(false);
@@ -298,8 +312,29 @@ impl PinService {
             Err(_) => local.ipfs.serves_blocks().await?,
             Ok(has_part) => has_part,
         };
-        // A direct pin in the daemon keeps only the root.
-        Ok(has_part && !plan::covers(local.ipfs.pin_state(&pin.cid).await?, pin.mode, None))
+        if !has_part {
+            return Ok(false);
+        }
+        match local.ipfs.pin_state(&pin.cid).await? {
+            state if plan::covers(state, pin.mode, None) => Ok(false),
+            // That pin keeps the root, but nothing below it.
+            IpfsPin::Direct if !local.tree().has_files(&pin.cid)? => {
+                Ok(self.may_store_children(&pin.cid).await)
+            }
+            _ => Ok(true),
+        }
+    }
+
+    /// False only if this board certainly has none of the blocks that a block links to.
+    async fn may_store_children(&self, cid: &Cid) -> bool {
+        let block = self.local.ipfs.get_block(cid, false).await;
+        let Ok(children) = block.and_then(|block| links_of(cid, &block)) else { return true };
+        for child in children {
+            if self.placement.are_stored(vec![child]).await != Ok(vec![false]) {
+                return true;
+            }
+        }
+        false
     }
 
     async fn has_any(&self, filter: StatusFilter) -> Result<bool> {

@@ -1,6 +1,7 @@
 //! Damage, collections and private files on boards that use a Kubo.
 
 use super::scrub::{add_album, text};
+use crate::support::cluster::cid_of;
 use crate::support::damage::{files_below, overwrite};
 use crate::support::files::becomes;
 use crate::support::logins::open_to_users;
@@ -191,4 +192,23 @@ fn a_collection_spares_an_incomplete_folder_of_which_kubo_has_pinned_only_the_ro
     fold.peer(0).wait_status(&album, "pin_error", 1);
     fold.peer(0).refuses(&["ipfs", "gc"], "would drop its blocks");
     assert!(block_file(&fold, text("intact").as_bytes()).exists());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_that_becomes_recursive_blocks_a_collection_only_if_a_child_is_stored() {
+    let Some(fold) = impatient(1) else { return };
+    let board = fold.peer(0);
+    let child = put_block(&fold, "only copy", &[]);
+    for (links, collects) in [(vec![cid_of(1)], true), (vec![cid_of(1), child], false)] {
+        put_block(&fold, "only copy", &[]);
+        let list = json!(Vec::from_iter(links.iter().map(|cid| json!({ "/": cid })))).to_string();
+        let root = put_block(&fold, &list, &["--cid-codec=dag-json"]);
+        board.runs(&format!(
+            "pin add --mode direct --wait {root}; pin add --no-status --mode recursive {root}"
+        ));
+        board.wait_status(&root, "pin_error", 1);
+        assert_eq!(board.ctl(&["ipfs", "gc"]).status.success(), collects, "{links:?}");
+        assert!(block_file(&fold, list.as_bytes()).exists());
+    }
 }

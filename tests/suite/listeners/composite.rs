@@ -194,6 +194,26 @@ fn puts_and_scrubs_leave_placement_to_the_lower_cluster() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
+fn a_block_from_another_cluster_does_not_verify_the_copy_of_a_lower_one() {
+    let Some(_) = support::kubo::needed() else { return };
+    let (house, cabin) = (leaf(2, "house"), leaf(1, "cabin"));
+    let upper = above(&[&house, &cabin]);
+    let (top, far, content) = (&upper.peers[0], &house.peers[1], b"damaged in the house");
+    let [cid, _] = [far, &cabin.peers[0]].map(|board| ipfs_fed(board, &["block", "put"], content));
+    let cid = cid.trim();
+    far.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", far.id()));
+    far.wait_status(cid, "pinned", 1);
+    top.does(&["pin", "add", "--wait", "--rmin=1", "--rmax=2", cid]);
+    top.wait_status(cid, "pinned", 2);
+    support::damage::overwrite(far.path().as_ref(), content);
+
+    top.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", top.id()));
+    support::files::becomes(true, || top.log().contains(&format!("give that board a copy of {cid}")));
+    assert_eq!(says(&cabin.peers[0], cid, "cabin0").0, "pinned");
+}
+
+#[test]
 fn over_a_real_kubo() {
     let Some(fold) = Proxied::with(1, |_, config| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "3s".into();

@@ -115,9 +115,16 @@ fn kubo_pins_a_value_before_the_answer_names_it_and_only_as_long_as_the_cluster_
             ipfs_fed(peer, &["dag", "put", "--pin"], value.as_bytes()).trim().to_owned()
         });
         assert!(kubo.has_pinned(&completed, "direct") && kubo.has_pinned(&abandoned, "direct"), "{boards}");
+        peer.wait_status(&abandoned, "pin_error", boards);
+        peer.does(&["ipfs", "gc"]);
+        for holder in &fold.kubos {
+            holder.ok(&["--offline", "block", "stat", &abandoned]);
+        }
 
         peer.does(&["pin", "rm", &abandoned]);
-        support::files::becomes(false, || kubo.has_pinned(&abandoned, "direct"));
+        support::files::becomes(false, || {
+            fold.kubos.iter().any(|kubo| kubo.has_pinned(&abandoned, "direct"))
+        });
         ipfs_fed(peer, &["block", "put", "--pin"], b"late");
         assert!(kubo.has_pinned(leaf.trim(), "recursive"));
         peer.ctl(&["recover", &completed]);
