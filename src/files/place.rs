@@ -58,6 +58,8 @@ pub struct PlacedEntry {
     pub(super) leaves: Option<Box<NodePath>>,
     /// An entry that a move takes out of the common folders.
     pub(super) hidden: Option<Node>,
+    /// Whether private entries arrive that may use the pin of a common folder.
+    pub(super) may_withhold_pin: bool,
     /// A folder that a move shows to more people, and its permissions then.
     pub(super) opened: Option<Box<(NodePath, Option<FolderAccess>)>>,
 }
@@ -147,6 +149,9 @@ impl Files {
                 self.end_marks(&hidden).await?;
                 // It may share a pin with files that stay common.
                 ops.extend((hidden.is_bundled() || hidden.is_folder()).then_some(Op::Review));
+            }
+            if placed.may_withhold_pin && self.service.network.may_share_everything() {
+                ops.push(Op::Review);
             }
             if let Some(from) = placed.leaves.take() {
                 if remnant.is_none() {
@@ -278,6 +283,7 @@ impl Files {
             }
         }
         let from = if incoming.is_new { None } else { self.tree.path_to(entry.id)? };
+        let is_in_tree = from.as_ref().is_some_and(|from| from.area() == ROOT);
         let (mut leaves, mut hidden, mut opened) = (None, None, None);
         if let Some(from) = from {
             if !existed
@@ -294,12 +300,15 @@ impl Files {
             }
             let to = conditions(&from.node, &folder, &settings);
             leaves = self.judge_move(&from, &to)?.then(|| Box::new(from.clone()));
-            let was_common = from.area() == ROOT && Viewer::Other.sees(from.access());
+            let was_common = is_in_tree && Viewer::Other.sees(from.access());
             hidden = (was_common && !Viewer::Other.sees(to.access)).then(|| from.node.clone());
-            let is_opened =
-                from.area() == ROOT && from.node.is_folder() && opens_wider(from.access(), to.access);
+            let is_opened = is_in_tree && from.node.is_folder() && opens_wider(from.access(), to.access);
             opened = is_opened.then(|| Box::new((from.clone(), to.access.cloned())));
         }
+        // A folder that has entries is staged first, so a new one is empty.
+        let may_withhold_pin = !is_in_tree
+            && (entry.is_bundled() || entry.is_folder() && !incoming.is_new)
+            && !Viewer::Other.sees(conditions(&entry, &folder, &settings).access);
         entry.name.clone_from(&name.text);
         ops.push(if incoming.is_new {
             Op::Put { folder: target.folder, key: name.key, entry: entry.clone(), rebuilds: false }
@@ -318,7 +327,8 @@ impl Files {
                 });
             }
         }
-        Ok((ops, PlacedEntry { path, entry, existed, leaves, hidden, opened, ..PlacedEntry::default() }))
+        let placed = PlacedEntry { path, entry, existed, ..PlacedEntry::default() };
+        Ok((ops, PlacedEntry { leaves, hidden, may_withhold_pin, opened, ..placed }))
     }
 
     /// Moves the contents of a staged folder into an existing one. Returns the entries that were renamed.

@@ -189,6 +189,7 @@ mod public {
     mod half_restored;
     mod import_claims;
     mod internet;
+    mod link_search;
     mod linked_folders;
     mod moving_in;
     mod names;

@@ -4,6 +4,7 @@ use super::ended_marks::{assert_withheld, public_board};
 use crate::support::cluster::Peer;
 use crate::support::files::becomes;
 use crate::support::logins::Login;
+use crate::support::public::await_review;
 use serde_json::json;
 
 #[test]
@@ -203,5 +204,21 @@ fn removing_a_changed_or_marked_folder_leaves_its_linked_file_public() {
         board.wait_rounds("tree-update", 3);
         assert_withheld(board, &stranger, &note, &change);
         becomes(true, || stranger.gets(&letter));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_copy_does_not_withhold_a_folder_that_has_changed_before() {
+    for copying in ["cp papers/note ann", "cp papers/sub ann", "add -r --into ann LOCAL"] {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        let folder = cluster.local("papers", &[("note", "hello"), ("sub/letter", "hi")]);
+        board.runs(&format!("add -r {folder}; mkdir papers/new"));
+        let cids = ["papers/note", "papers/sub/letter"].map(|path| board.does(&["ls", "--cid", path]));
+        board.wait_rounds("tree-update", 3);
+        board.runs(&copying.replace("LOCAL", &folder));
+        await_review(|round| board.put("later", [round]), |later| stranger.gets(later));
+        becomes([true; 2], || cids.each_ref().map(|cid| stranger.gets(cid)));
     }
 }
