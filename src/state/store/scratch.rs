@@ -18,6 +18,28 @@ impl<F: Fn(&WriteBatch) -> Result<()>> ScratchState<F> {
         let overlay = Overlay::new(Table::ALL.map(|table| base.count(table)), base.applied());
         ScratchState { base, overlay: Mutex::new(overlay), on_write }
     }
+
+    /// A scan of the overlay on top of the first rows of the base, as many as `read_base` is asked for.
+    fn merged(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+        read_base: impl Fn(usize) -> Result<Vec<Row>>,
+    ) -> Result<Vec<Row>> {
+        let (overlay, mut wanted) = (self.overlay.lock(), limit);
+        loop {
+            // The overlay may hide any number of base rows, so read more until enough remain.
+            let base = read_base(wanted)?;
+            let alive = base.iter().filter(|(key, _)| overlay.get(table, key) != Some(None)).count();
+            if base.len() < wanted || alive >= limit {
+                let base = base.iter().map(|(key, value)| Ok((&key[..], &value[..])));
+                return overlay.scan_prefix(table, prefix, after, limit, base);
+            }
+            wanted = wanted.saturating_mul(2);
+        }
+    }
 }
 
 fn volatile<T>() -> Result<T> {
@@ -33,21 +55,13 @@ impl<F: Fn(&WriteBatch) -> Result<()> + Send + Sync + 'static> StateStore for Sc
     }
 
     fn scan(&self, table: Table, after: Option<&[u8]>, limit: usize) -> Result<Vec<Row>> {
-        let (overlay, mut wanted) = (self.overlay.lock(), limit);
-        loop {
-            // The overlay may hide any number of base rows, so read more until enough remain.
-            let base = self.base.scan(table, after, wanted)?;
-            let alive = base.iter().filter(|(key, _)| overlay.get(table, key) != Some(None)).count();
-            if base.len() < wanted || alive >= limit {
-                return overlay.scan(
-                    table,
-                    after,
-                    limit,
-                    base.iter().map(|(key, value)| Ok((&key[..], &value[..]))),
-                );
-            }
-            wanted = wanted.saturating_mul(2);
-        }
+        self.merged(table, b"", after, limit, |wanted| self.base.scan(table, after, wanted))
+    }
+
+    fn scan_prefix(&self, table: Table, prefix: &[u8], after: &[u8], limit: usize) -> Result<Vec<Row>> {
+        self.merged(table, prefix, Some(after), limit, |wanted| {
+            self.base.scan_prefix(table, prefix, after, wanted)
+        })
     }
 
     fn count(&self, table: Table) -> u64 {
@@ -109,5 +123,26 @@ mod tests {
         scratch.write(rows(30..40, true)).unwrap();
         let keys = scratch.scan(Table::Meta, None, 3).unwrap().into_iter().flat_map(|(key, _)| key);
         assert_eq!((Vec::from_iter(keys), base.count(Table::Meta)), (vec![18, 19, 30], 20));
+    }
+
+    #[test]
+    fn a_scan_of_a_prefix_merges_only_the_rows_with_that_prefix() {
+        let rows = |keys: &[[u8; 2]], exist: bool| {
+            WriteBatch::new(
+                keys.iter().map(|key| (Table::Meta, key.to_vec(), exist.then(Vec::new))).collect(),
+                None,
+            )
+        };
+        let base = Arc::new(MemoryState::new());
+        base.write(rows(&[[0, 1], [1, 1], [1, 2], [1, 4], [2, 1]], true)).unwrap();
+        let scratch = ScratchState::new(base, |_: &WriteBatch| Ok(()));
+        scratch.write(rows(&[[1, 1], [1, 2]], false)).unwrap();
+        scratch.write(rows(&[[1, 5], [2, 0]], true)).unwrap();
+        let keys = |limit| {
+            Vec::from_iter(
+                scratch.scan_prefix(Table::Meta, &[1], &[1], limit).unwrap().into_iter().map(|(key, _)| key),
+            )
+        };
+        assert_eq!((keys(1), keys(9)), (vec![vec![1, 4]], vec![vec![1, 4], vec![1, 5]]));
     }
 }
