@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 /// The header that says what the path points to.
 pub const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
-/// Says that an archive lacks files that the caller may not read, or that a new public mark publishes nothing.
+/// Says that an archive lacks files that the caller may not read, or that a CID stays offline despite its new public mark.
 pub const WITHHELD: HeaderName = HeaderName::from_static("x-pinfold-withheld");
 
 /// Identifies the responding peer, on `GET /health` and wherever the page needs it.

@@ -246,7 +246,7 @@ impl StreamedResponse {
         self.is_folder
     }
 
-    /// Whether an archive lacks files that the caller may not read, or a new public mark publishes nothing.
+    /// Whether an archive lacks files that the caller may not read, or a CID stays offline despite its new public mark.
     pub fn is_withheld(&self) -> bool {
         self.is_withheld
     }

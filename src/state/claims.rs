@@ -106,7 +106,7 @@ impl ClaimShares {
         self.pin.is_some_and(|pin| pin.public.is_none())
     }
 
-    fn all(&self) -> impl Iterator<Item = ClaimShare> {
+    pub(super) fn all(&self) -> impl Iterator<Item = ClaimShare> {
         [self.pin, self.requests, self.files].into_iter().flatten()
     }
 }

@@ -150,7 +150,8 @@ pub const HIDDEN_PREVIEWS: u16 = 34;
 /// From this version on, deleting private content for good also deletes the record that a restore has refused it.
 pub const ENDING_REFUSALS: u16 = 35;
 
-/// From this version on, the first change to an added folder requests a review.
+/// From this version on, the first change to an added folder requests a review, and a private mark passes on beside a
+/// public one that has ended.
 pub const CHANGED_FOLDERS: u16 = 36;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they

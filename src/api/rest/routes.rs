@@ -302,7 +302,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.publish_name(call).await;
         POST "/public/import" Admin Pinfold Holders "Pins what a pinning service has; JSON with its `url` and `token`, and `public` to mark the pins. Answers as `POST /pins` does, plus how many are `unlisted`.",
             |api, call| api.move_in(call).await;
-        POST "/public/CID" Owner Pinfold Holders "Marks a pin as public. The answer has `X-Pinfold-Withheld` if the mark publishes nothing.",
+        POST "/public/CID" Owner Pinfold Holders "Marks a pin as public. The answer has `X-Pinfold-Withheld` if that CID stays offline.",
             |api, call| api.mark_pin(&call, true).await;
         DELETE "/public/CID" Owner Pinfold Holders "Marks it as private.",
             |api, call| api.mark_pin(&call, false).await;

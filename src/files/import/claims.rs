@@ -84,7 +84,7 @@ impl TreeMerge {
             _ => None,
         };
         for entry in present.into_iter().chain(&named).map(|node| &*node.entry).chain([saved]) {
-            if self.files.keeper_of(entry)?.is_some_and(|now| now.mark() == Some(false)) {
+            if self.files.has_private_keeper(entry)? {
                 let marking = PublicChange::MarkPin(StoredCid(pin.cid), false);
                 return self.files.service.network.change_publicity(marking).await;
             }

@@ -12,8 +12,8 @@ use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::pins::update::keep_later_expiry;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::{
-    AddedClaim, Claim, EntryKind, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED,
-    LINKED, REMOVED, ROOT,
+    has_private_mark, AddedClaim, Claim, EntryKind, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors,
+    Viewer, DISCARDED, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{mark_in, ClaimShares, Pin, PinMode, PinRequest, RequestId};
 
@@ -303,7 +303,8 @@ impl Files {
     fn passed_mark(&self, old: &Pin, request: u64, cid: Cid) -> Result<Option<bool>> {
         if old.cid != cid {
             let is_new = self.service.local.find(&cid)?.is_none();
-            let is_private = old.mark() == Some(false) || !self.tree.shows(old, &Viewer::Other)?;
+            let is_private =
+                has_private_mark(&self.tree, Some(old))? || !self.tree.shows(old, &Viewer::Other)?;
             return Ok((is_new && is_private).then_some(false));
         }
         Ok(match request {

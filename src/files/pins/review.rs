@@ -9,8 +9,8 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    deleted_files, is_common, publicity, Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch,
-    ReplicationFactors, StoredCid, Viewer, DISCARDED, LINKED, REMOVED, ROOT, STAGED,
+    deleted_files, has_private_mark, is_common, publicity, Claim, EntryId, LeaderNote, Lookup as _, Op,
+    OpBatch, ReplicationFactors, StoredCid, Viewer, DISCARDED, LINKED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{links, version, ClaimShares, Pin, PinReader, ShareLink};
 use std::collections::HashMap;
@@ -240,7 +240,8 @@ impl Files {
             && self.service.local.checks_claims()
             && !self.private_content_of(&pin.cid)?.is_empty();
         // Copies would inherit a private mark, and only withhold other claims with it.
-        let frees_copies = is_withheld && users.has_common_copies && pin.private_mark().is_none();
+        let frees_copies =
+            is_withheld && users.has_common_copies && !has_private_mark(&self.tree, Some(&pin))?;
         let separation = if frees_copies && !is_mixed {
             Some(Separation::CommonCopies)
         } else {

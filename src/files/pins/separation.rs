@@ -7,8 +7,8 @@ use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    content_fingerprint, deleted_files, inherits_mark, is_common, pin_of_part, EntryId, Lookup as _,
-    NodePath, Op, OpBatch, StoredCid, LINKED, REMOVED, ROOT,
+    content_fingerprint, deleted_files, has_private_mark, inherits_mark, is_common, pin_of_part, EntryId,
+    Lookup as _, NodePath, Op, OpBatch, StoredCid, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use std::collections::HashSet;
@@ -112,10 +112,9 @@ impl Files {
     pub(crate) fn own_pin_beside(&self, file: &NodePath, folder: &Pin) -> Result<Option<Pin>> {
         let Some(own) = self.own_pin(file)? else { return Ok(None) };
         let mut part = Pin { name: own.name, timestamp: own.timestamp, ..pin_of_part(folder, own.cid, "") };
-        if part.mark().is_some() && !inherits_mark(&self.tree, self.service.local.find(&part.cid)?.as_ref())?
-        {
-            part.set_mark(None);
-        }
+        let is_private = has_private_mark(&self.tree, Some(folder))?
+            && inherits_mark(&self.tree, self.service.local.find(&part.cid)?.as_ref())?;
+        part.set_mark(is_private.then_some(false));
         Ok(Some(part))
     }
 }

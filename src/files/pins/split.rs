@@ -13,7 +13,8 @@ use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::{self, NeededCids, PrunedFolder};
 use pinfold_ipfs::Block;
 use pinfold_state::tree::{
-    deleted_files, unsettled, Bundle, Lookup as _, Node, NodePath, Op, ReplicationFactors, StoredCid,
+    deleted_files, has_private_mark, unsettled, Bundle, Lookup as _, Node, NodePath, Op, ReplicationFactors,
+    StoredCid,
 };
 use pinfold_state::{Command, Pin};
 use std::collections::HashMap;
@@ -135,7 +136,7 @@ impl Files {
         };
         ReplicationFactors(new.replication_min, new.replication_max) = old.factors();
         // Otherwise a board that shares everything would publish what is left of a private folder.
-        new.set_mark(old.private_mark());
+        new.set_mark(has_private_mark(&self.tree, Some(old))?.then_some(false));
         let mut upload = BlockUpload::beside(&self.service, &new)?;
         for block in blocks {
             upload.sink().put(block).await?;

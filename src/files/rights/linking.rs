@@ -13,7 +13,7 @@ use pinfold_base::{runtime, Error, Kind, Result};
 use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::{file_size, links_of, may_link, BlockGetter};
-use pinfold_state::tree::{deleted_files, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
+use pinfold_state::tree::{deleted_files, has_private_mark, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl Files {
 
     pub(crate) fn is_marked_private(&self, cid: &Cid) -> Result<bool> {
         super::access::forms_of(cid).try_fold(false, |found, form| {
-            Ok(found || self.service.local.find(&form)?.is_some_and(|pin| pin.mark() == Some(false)))
+            Ok(found || has_private_mark(&self.tree, self.service.local.find(&form)?.as_ref())?)
         })
     }
 

@@ -8,11 +8,13 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{PublicScope, PUBLIC_KEY};
+use pinfold_ipfs::unixfs::may_link;
 use pinfold_peer::network::policy::is_public;
 use pinfold_peer::principal::Principal;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{
-    deleted_files, publicity, Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT,
+    deleted_files, has_private_mark, publicity, Claim, Entry, Lookup as _, Node, NodePath, Op, OpBatch,
+    StoredCid, Viewer, ROOT,
 };
 use pinfold_state::{mark_in, version, ClaimShares};
 
@@ -184,10 +186,15 @@ impl Files {
         Ok(has_any)
     }
 
+    /// Whether the pin that keeps an entry has a private mark.
+    pub(crate) fn has_private_keeper(&self, entry: &Entry) -> Result<bool> {
+        has_private_mark(&self.tree, self.keeper_of(entry)?.as_ref())
+    }
+
     /// An upload that replaces private content is private too, unless it has a mark of its own.
     pub(crate) fn inherit_private_mark(&self, new: &mut Entry, old: &Node) -> Result<()> {
         let Claim::Added(added) = &mut new.terms.claim else { return Ok(()) };
-        if self.keeper_of(old)?.is_some_and(|pin| pin.mark() == Some(false)) {
+        if self.has_private_keeper(old)? {
             added.metadata.entry(PUBLIC_KEY.to_owned()).or_insert_with(|| false.to_string());
         }
         Ok(())
@@ -209,7 +216,7 @@ impl Files {
         let (mut nodes, mut last_keeper) = (runtime::unblocked(self.tree.walk(old.id)), None);
         while let Some((_, node)) = nodes.try_next().await? {
             if std::mem::replace(&mut last_keeper, node.keeper) != node.keeper
-                && self.keeper_of(&node)?.is_some_and(|pin| pin.mark() == Some(false))
+                && self.has_private_keeper(&node)?
             {
                 return Ok(Some(Op::ReplacesPrivate(old.line)));
             }
@@ -232,7 +239,12 @@ impl Files {
         if public && deleted_files::may_be_missing(&self.tree, &cid)? {
             self.check_linked(cid, true).await?;
         }
+        let was_private = has_private_mark(&self.tree, self.service.local.find(&cid)?.as_ref())?;
         self.mark_pin(cid, public).await?;
+        // That mark may have kept common copies in the pin of a removed folder.
+        if public && was_private && may_link(&cid) && self.service.network.may_share_everything() {
+            self.commit(vec![Op::Review]).await?;
+        }
         let Some(pin) = self.service.local.find(&cid)? else { return Ok(false) };
         let (tree, shares_all) =
             (self.tree.clone(), self.service.network.possible_scope() == PublicScope::All);

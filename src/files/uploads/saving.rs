@@ -145,7 +145,7 @@ impl Files {
     ) -> Result<()> {
         let Some(name) = &target.name else { return Ok(()) };
         for old in self.predecessors(target.folder, &name.text, upload)?.into_iter().flatten() {
-            if self.keeper_of(&old)?.is_some_and(|old| old.mark() == Some(false))
+            if self.has_private_keeper(&old)?
                 && !self.service.local.find(&pin.cid)?.is_some_and(|own| is_shared_already(&own, &self.tree))
             {
                 pin.set_mark(Some(false));

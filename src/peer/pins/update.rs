@@ -11,7 +11,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PinType, FOLLOW_KEY};
 use pinfold_state::tree::publicity::has_public_claim;
-use pinfold_state::tree::{direct_pins, Tree, Viewer, ROOT};
+use pinfold_state::tree::{direct_pins, live_mark, Tree, Viewer, ROOT};
 use pinfold_state::{ClaimShares, Pin};
 
 /// The metadata key of an update's source, if that had added entries besides its plain pin.
@@ -112,7 +112,8 @@ impl PinService {
         };
         // The successor is recursive too, although one block was asked for.
         let is_deepened = direct_pins::is_deepened(&tree, &source.cid)?;
-        let mark = source.mark().filter(|mark| is_public || !mark).or(is_deepened.then_some(false));
+        let mark =
+            live_mark(&tree, source)?.filter(|mark| is_public || !mark).or(is_deepened.then_some(false));
         let Some(target) = target.filter(|target| mark.is_some() && target.mark() != mark) else {
             return Ok(mark);
         };

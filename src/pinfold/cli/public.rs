@@ -149,7 +149,7 @@ fn show(peer: &OwnApi, encoding: Encoding) -> Outcome {
 }
 
 const IDLE_MARK: &str =
-    "This mark publishes nothing, because no complete file or folder outside Removed uses this pin: mark a path instead.";
+    "This CID stays offline, because no complete file or folder outside Removed uses its pin: mark a path instead.";
 
 fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome {
     let mut state = if public { "public" } else { "private" }.to_owned();

@@ -206,7 +206,8 @@ impl TreeEditor<'_> {
     }
 
     pub(super) fn split(&mut self, cid: &Cid) -> ApplyResult<()> {
-        let Some(whole) = self.txn.pin(cid)? else { return Ok(()) };
+        let Some(mut whole) = self.txn.pin(cid)? else { return Ok(()) };
+        whole.set_mark(self.mark_of(&whole)?);
         for id in self.txn.users(cid, None, Command::MAX_BATCH)? {
             let mut path = self.indexed(id)?;
             if path.node.is_folder() {

@@ -24,6 +24,7 @@
 //! | `unfinished_folders` | folders that have their saved CIDs before their entries |
 //! | `publicity` | whether a pin is public |
 //! | `marks` | what removals and moves do to public marks |
+//! | `live_marks` | a pin's mark without the public marks that have ended |
 //! | `private_successors` | how private marks and restrictions outlast a replacement |
 //! | `mirrors` | sources and mirrors |
 //! | `link` | the terms of share links |
@@ -63,6 +64,7 @@ mod former_access;
 pub mod hidden_garbage;
 mod lineage;
 mod link;
+mod live_marks;
 mod load;
 mod marks;
 pub mod mirrors;
@@ -104,6 +106,7 @@ pub use entry::{
 pub(super) use expiry::{move_added_expiry, move_link_expiry};
 pub use lineage::Lineage;
 pub use link::{LinkTarget, LinkTerms};
+pub use live_marks::{has_private_mark, live_mark};
 pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
 pub use pin_readers::{access_to_pin, owners_of_parts};

@@ -1,7 +1,7 @@
 //! What is private stays so when it is replaced, from [`version::PRIVATE_SUCCESSORS`] on.
 
 use super::apply::TreeEditor;
-use super::{narrowed, EntryId, Lookup as _, Node, NodePath, ROOT};
+use super::{live_mark, narrowed, EntryId, Lookup as _, Node, NodePath, ROOT};
 use crate::claims::Claims;
 use crate::transaction::ApplyResult;
 use crate::{version, Command, Event, Pin};
@@ -57,9 +57,9 @@ impl TreeEditor<'_> {
         if is_empty_file(arrived) {
             return Ok(());
         }
-        let Some(pin) = self.keeper_of(arrived)?.filter(|pin| pin.mark().is_none()) else { return Ok(()) };
+        let Some(pin) = self.keeper_of(arrived)? else { return Ok(()) };
         // The files of a merge share a pin too, but arrive together.
-        if !is_merged && self.keeps_other_entry(&pin, arrived.id)? {
+        if self.mark_of(&pin)?.is_some() || !is_merged && self.keeps_other_entry(&pin, arrived.id)? {
             return Ok(());
         }
         let mut claims = Claims::of(self.txn, pin)?;
@@ -98,7 +98,15 @@ impl TreeEditor<'_> {
     }
 
     pub(super) fn is_private(&mut self, node: &Node) -> Result<bool> {
-        Ok(self.keeper_of(node)?.is_some_and(|pin| pin.mark() == Some(false)))
+        let Some(pin) = self.keeper_of(node)? else { return Ok(false) };
+        Ok(self.mark_of(&pin)? == Some(false))
+    }
+
+    pub(super) fn mark_of(&self, pin: &Pin) -> Result<Option<bool>> {
+        if self.txn.speaks(version::CHANGED_FOLDERS)? {
+            return live_mark(&*self.txn, pin);
+        }
+        Ok(pin.mark())
     }
 
     fn keeper_of(&mut self, node: &Node) -> Result<Option<Pin>> {

@@ -2,8 +2,8 @@
 
 use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::{
-    deleted_files, direct_pins, is_common, unfinished_folders, EntryId, Lookup as _, NodePath,
-    RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, ROOT,
+    deleted_files, direct_pins, has_private_mark, is_common, unfinished_folders, EntryId, Lookup as _,
+    NodePath, RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, ROOT,
 };
 use crate::roster::Roster;
 use crate::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader};
@@ -118,7 +118,7 @@ fn is_private_preview(pin: &Pin, file: &NodePath, tree: &Tree) -> Result<bool> {
         return Ok(false);
     };
     let own = PinReader::new(tree.0.clone()).get(&tree.bundle(&keeper.0)?.pin.0)?;
-    Ok(own.is_some_and(|own| own.mark() == Some(false)))
+    has_private_mark(tree, own.as_ref())
 }
 
 /// Whether everybody may read all of a pin, whoever keeps a private copy of it. Only its added entries and its

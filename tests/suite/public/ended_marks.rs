@@ -273,3 +273,51 @@ fn a_mark_shares_the_copy_of_a_removed_file_until_that_copy_is_removed() {
     board.runs("rm copy; removed --restore added; removed --restore copy");
     assert_withheld(board, &stranger, &cid, "both are back");
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_public_mark_that_has_ended_keeps_no_private_one_from_passing_on() {
+    let changes = [
+        ("mkdir zoo/papers/new", "letter"),
+        ("cp zoo/papers/letter /; rm zoo/papers", "letter"),
+        ("rm zoo/papers/note", "letter"),
+        ("rm zoo/papers/note; removed --forget zoo/papers/note", "letter"),
+        ("add -r --into zoo --replace papers NEWER", "secret"),
+        ("add -r --into zoo --merge --replace papers NEWER", "secret"),
+    ];
+    for (change, watched) in changes {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        let folder = cluster.local("papers", &[("letter", "hi"), ("note", "hello")]);
+        let newer = cluster.local("newer/papers", &[("note", "secret")]);
+        board.runs(&format!("mkdir zoo; mkdir two; add -r --into zoo {folder}"));
+        let [papers, letter] =
+            ["zoo/papers", "zoo/papers/letter"].map(|path| board.does(&["ls", "--cid", path]));
+        board.runs(&format!("private {papers}; add -r --public --into two {folder}; rm two"));
+        board.runs(&change.replace("NEWER", &newer));
+        let cid = if watched == "letter" { letter } else { board.does(&["ls", "--cid", "zoo/papers/note"]) };
+        board.wait_rounds("tree-update", 2);
+        board.wait_rounds("tree-split-pins", 3);
+        assert_withheld(board, &stranger, &cid, change);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_new_version_is_private_unless_a_public_mark_is_in_force() {
+    for (ending, is_public) in [("", true), ("rm two", false)] {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        board.does(&["mkdir", "two"]);
+        let old = board.put("diary", "old");
+        board.does(&["private", &old]);
+        assert_eq!(board.add_bytes("diary", "old", &["--public", "--into", "two"]), old);
+        board.runs(ending);
+        let new = board.put("diary", "new");
+        if is_public {
+            becomes(true, || stranger.gets(&new));
+        } else {
+            assert_withheld(board, &stranger, &new, ending);
+        }
+    }
+}

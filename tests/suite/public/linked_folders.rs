@@ -90,8 +90,7 @@ fn a_deleted_file_that_a_link_keeps_withholds_no_other() {
         board.does(&["add", "-rQ", &cluster.local("papers", &[("letter", "hi"), ("will", "to my cat")])]);
     let [letter, will] = ["papers/letter", "papers/will"].map(|path| board.does(&["ls", "--cid", path]));
     board.runs(&format!("share {papers}/letter; rm papers/will; removed --empty"));
-    let warns =
-        |cid| String::from_utf8_lossy(&board.ctl(&["public", cid]).stderr).contains("publishes nothing");
+    let warns = |cid| String::from_utf8_lossy(&board.ctl(&["public", cid]).stderr).contains("stays offline");
     assert!(warns(&papers) && !warns(&board.put("note", "common")));
     board.wait_rounds("tree-update", 3);
     board.runs("public --all");
@@ -221,4 +220,20 @@ fn a_private_copy_does_not_withhold_a_folder_that_has_changed_before() {
         await_review(|round| board.put("later", [round]), |later| stranger.gets(later));
         becomes([true; 2], || cids.each_ref().map(|cid| stranger.gets(cid)));
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_copy_is_public_as_soon_as_the_private_mark_of_its_removed_folder_ends() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    let papers =
+        board.does(&["add", "-rQ", &cluster.local("papers", &[("letter", "hi"), ("note", "hello")])]);
+    let [letter, note] = ["papers/letter", "papers/note"].map(|path| board.does(&["ls", "--cid", path]));
+    board.runs("mkdir zoo; cp papers zoo; rm papers; removed --empty");
+    board.runs(&format!("private {papers}; cp zoo/papers/letter /; rm zoo"));
+    board.wait_rounds("tree-update", 3);
+    board.runs(&format!("public {papers}"));
+    becomes(true, || stranger.gets(&letter));
+    assert_withheld(board, &stranger, &note, "removed");
 }

@@ -9,7 +9,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::types::json;
 use pinfold_base::{durable, lookup};
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::tree::{Tree, ROOT};
+use pinfold_state::tree::{has_private_mark, Tree, ROOT};
 use pinfold_state::{recoveries, Applied, Pin, PinReader, RaftId, StateMachine};
 use pinfold_tracker::TableReader;
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ impl FormerPin {
     }
 
     fn described(pin: Pin, tree: &Tree) -> Result<Self> {
-        let is_common = pin.mark() != Some(false) && tree.keeps_only_common_files(&pin.cid)?;
+        let is_common = !has_private_mark(tree, Some(&pin))? && tree.keeps_only_common_files(&pin.cid)?;
         let mut shortest = None::<String>;
         tree.any_user(&pin.cid, |entry| {
             let path = entry.path();
