@@ -303,12 +303,19 @@ impl Claims {
         let stored = txn.pin(&cid)?;
         // Keep the private mark, or a board that shares everything would publish the remaining claims'
         // content.
-        let was_private = stored.as_ref().and_then(Pin::mark) == Some(false);
-        if public.is_none() && was_private && txn.speaks(version::LASTING_MARKS)? {
-            public = Some(false);
+        let loses_private_mark = if txn.speaks(version::CHANGED_FOLDERS)? {
+            public != Some(false)
+                && tree::has_private_mark(&*txn, stored.as_ref())?
+                && tree::live_mark_of_claims(&*txn, pin, &self.shares)?.is_none()
+        } else {
+            let was_private = stored.as_ref().and_then(Pin::mark) == Some(false);
+            public.is_none() && was_private && txn.speaks(version::LASTING_MARKS)?
+        };
+        if loses_private_mark {
+            public.get_or_insert(false);
             let ClaimShares { pin, requests, files } = &mut self.shares;
             for share in [pin, requests, files].into_iter().flatten() {
-                share.public = public;
+                share.public = Some(false);
             }
         }
         let was_everywhere = pin.is_everywhere();

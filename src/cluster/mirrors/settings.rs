@@ -20,9 +20,8 @@ use pinfold_state::tree::mirrors::{
     too_many, Mirror, MirrorLookup as _, MirrorNetwork, MirrorSettings, MirrorStep, MAX_ROWS,
 };
 use pinfold_state::tree::{
-    EntryId, FolderForm, Lookup as _, Node, NodePath, Op, OpBatch, RestoreLookup, DERIVED_IDS,
+    live_mark, EntryId, FolderForm, Lookup as _, Node, NodePath, Op, OpBatch, RestoreLookup, DERIVED_IDS,
 };
-use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -249,11 +248,12 @@ impl MirrorService {
         let (local, mut batch) = (self.local.clone(), OpBatch::default());
         let marking = move |node: Node| -> Result<Option<Op>> {
             let pin = node.own_pin().map_or(Ok(None), |cid| local.find(&cid))?;
-            let is_unshared = |pin: &Pin| pin.mark().is_none() && !is_shared_already(pin, &local.tree());
-            Ok(pin.filter(is_unshared).map(|mut pin| {
-                pin.set_mark(Some(false));
-                Op::Keep(pin.encode())
-            }))
+            let (Some(mut pin), tree) = (pin, local.tree()) else { return Ok(None) };
+            if live_mark(&tree, &pin)?.is_some() || is_shared_already(&pin, &tree) {
+                return Ok(None);
+            }
+            pin.set_mark(Some(false));
+            Ok(Some(Op::Keep(pin.encode())))
         };
         let mut ops = runtime::unblocked(self.local.tree().walk(id).map(move |found| marking(found?.1)));
         while let Some(op) = ops.try_next().await? {

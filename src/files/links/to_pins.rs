@@ -14,8 +14,8 @@ use pinfold_base::{random, runtime};
 use pinfold_ipfs::unixfs::may_link;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{
-    access_to_pin, ContentRef, Entry, EntryKind, EntrySetting, Op, RemovalOrigin, StoredCid, Viewer, LINKED,
-    ROOT,
+    access_to_pin, has_private_mark, ContentRef, Entry, EntryKind, EntrySetting, Op, RemovalOrigin,
+    StoredCid, Viewer, LINKED, ROOT,
 };
 use pinfold_state::{links, ClaimShare, Pin, PinMode, ShareLink};
 
@@ -157,8 +157,8 @@ impl Files {
         link.check()?;
         let (tree, record, viewer) = (self.tree.clone(), pin.clone(), self.principal.viewer.clone());
         let access = runtime::unblock(move || access_to_pin(&tree, &record, &viewer)).await?;
-        ClaimShare { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }
-            .describe(&mut pin);
+        let public = has_private_mark(&self.tree, Some(&pin))?.then_some(false);
+        ClaimShare { copies: pin.factors(), public }.describe(&mut pin);
         let mut ops = self.claim_ops(&Pin { mode: PinMode::Recursive, ..pin })?;
         // Common files may have to leave a pin that this link withholds from the public.
         ops.extend((access.is_some() && may_link(&link.cid)).then_some(Op::Review));

@@ -45,7 +45,7 @@ use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::transfer::interim_time;
-use pinfold_state::tree::{RestoreClaim, RestoreId, RestoreLookup as _};
+use pinfold_state::tree::{live_mark, RestoreClaim, RestoreId, RestoreLookup as _};
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinRequest, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -479,7 +479,7 @@ impl FileService {
                 }
             }
             if let Some(old) = listed {
-                if options.is_from_service && old.mark().or(pin.mark()) == Some(false) {
+                if options.is_from_service && live_mark(&files.tree, old)?.or(pin.mark()) == Some(false) {
                     checked.summary.unchanged += 1;
                 } else if !keeps {
                     checked.repins.push((line, cid, PinOptions::of(pin)));

@@ -114,10 +114,9 @@ impl PinService {
         let is_deepened = direct_pins::is_deepened(&tree, &source.cid)?;
         let mark =
             live_mark(&tree, source)?.filter(|mark| is_public || !mark).or(is_deepened.then_some(false));
-        let Some(target) = target.filter(|target| mark.is_some() && target.mark() != mark) else {
-            return Ok(mark);
-        };
-        let has_own = target.mark().is_some() || mark == Some(true) && !tree.shows(target, &Viewer::Other)?;
-        Ok(if has_own { target.private_mark() } else { mark })
+        let Some(target) = target.filter(|_| mark.is_some()) else { return Ok(mark) };
+        let own = live_mark(&tree, target)?;
+        let has_own = own.is_some() || mark == Some(true) && !tree.shows(target, &Viewer::Other)?;
+        Ok(if has_own && own != mark { own.filter(|is_public| !is_public) } else { mark })
     }
 }

@@ -13,10 +13,21 @@ pub fn live_mark(state: &impl Lookup, pin: &Pin) -> Result<Option<bool>> {
     if pin.mark() != Some(true) {
         return Ok(pin.mark());
     }
-    let shares = ClaimShares::of(state, pin)?;
+    live_mark_of_claims(state, pin, &ClaimShares::of(state, pin)?)
+}
+
+/// The same from the claims alone, for a record that does not show them yet.
+pub(crate) fn live_mark_of_claims(
+    state: &impl Lookup,
+    pin: &Pin,
+    shares: &ClaimShares,
+) -> Result<Option<bool>> {
     let requested = pin.requests.iter().map(|request| mark_in(&request.metadata));
     let mut mark = shares.all().map(|share| share.public).chain(requested).max().flatten();
     for (id, row) in state.added_index(&pin.cid)? {
+        if mark == Some(true) {
+            break;
+        }
         let has_ended = row.public == Some(true)
             && state.path_to(id)?.is_none_or(|path| path.area() != ROOT || path.access().is_some());
         if !has_ended {

@@ -106,6 +106,7 @@ pub use entry::{
 pub(super) use expiry::{move_added_expiry, move_link_expiry};
 pub use lineage::Lineage;
 pub use link::{LinkTarget, LinkTerms};
+pub(super) use live_marks::live_mark_of_claims;
 pub use live_marks::{has_private_mark, live_mark};
 pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};

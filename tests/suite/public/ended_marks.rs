@@ -321,3 +321,22 @@ fn a_new_version_is_private_unless_a_public_mark_is_in_force() {
         }
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_public_mark_that_has_ended_keeps_no_other_claim_from_taking_a_private_one() {
+    for change in [
+        "cp two/note /; rm two; pin rm NOTE",
+        "rm two; share NOTE; pin rm NOTE",
+        "rm two; pin update --no-status OLD NOTE",
+    ] {
+        let (cluster, stranger) = public_board("--all");
+        let board = &cluster.peers[0];
+        let content = if change.contains("OLD") { "older" } else { "hello" };
+        let private = board.add_bytes("plain", content, &["--expire-in", "24h"]);
+        board.runs(&format!("private {private}; mkdir two"));
+        let note = board.add_bytes("note", "hello", &["--public", "--into", "two"]);
+        board.runs(&change.replace("NOTE", &note).replace("OLD", &private));
+        assert_withheld(board, &stranger, &note, change);
+    }
+}

@@ -30,6 +30,8 @@ enum Step {
     MoveToRestricted(&'static str),
     /// A file leaves its folder's pin while its content has a plain pin too, which then ends.
     SplitBesidePin(&'static str),
+    /// Adds the same content elsewhere with a public mark, which ends in Removed.
+    PublishAndRemove(&'static str),
     Remove(&'static str),
     Undelete(&'static str),
     EmptyRemoved,
@@ -58,6 +60,8 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
             SaveRestricted(file),
             MoveToRestricted(entry),
             SplitBesidePin(inner),
+            PublishAndRemove(file),
+            PublishAndRemove("diary"),
             Remove(entry),
             Undelete(entry),
             EmptyRemoved,
@@ -101,6 +105,18 @@ fn split_beside_pin(board: &Peer, path: &str) -> bool {
     true
 }
 
+/// Of the folder, it adds the first version.
+fn publish_and_remove(cluster: &Cluster, path: &str, number: usize) -> bool {
+    let (board, shown) = (&cluster.peers[0], format!("shown{number}"));
+    board.does(&["mkdir", &shown]);
+    if path == "diary" {
+        board.does(&["add", "--public", "--into", &shown, &cluster.local("0/diary", &[])]);
+    } else {
+        board.add_bytes("same", board.read(path), &["--public", "--into", &shown]);
+    }
+    board.ctl(&["rm", &shown]).status.success()
+}
+
 /// Returns whether the step has succeeded. A new file gets no mark, so only existing ones are written.
 fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
     let (board, number, backup) = (&cluster.peers[0], times.len(), cluster.local("backup", &[]));
@@ -128,6 +144,7 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
         }
         Step::MoveToRestricted(path) => runs(&["mv", path, &format!("own/moved{number}")]),
         Step::SplitBesidePin(path) => split_beside_pin(board, path),
+        Step::PublishAndRemove(path) => exists(path) && publish_and_remove(cluster, path, number),
         Step::Remove(path) => runs(&["rm", path]),
         Step::Undelete(path) => runs(&["removed", "--restore", path]),
         Step::EmptyRemoved => runs(&["removed", "--empty"]),
