@@ -58,10 +58,13 @@ impl Kubo {
             let followed = match self.stored(&cid).await {
                 Ok(BlockState::Whole(block)) if mode == PinMode::Recursive => walk.arrived(&cid, &block),
                 Ok(BlockState::Whole(_)) => Ok(()),
-                // Another of its boards may hold it. A fetch would prove nothing, since any cluster can answer that.
-                Ok(BlockState::Missing) if pinned && self.client.is_cluster() => Err(Error::invalid(format!(
-                    "the contacted board of the lower cluster does not hold block {cid}: give that board a copy of {root}"
-                ))),
+                // Another of its boards may hold it. The fetch verifies nothing, since any cluster can answer that.
+                Ok(BlockState::Missing) if pinned && self.client.is_cluster() && self.fetch(&cid).await.is_ok() => {
+                    Err(Error::invalid(format!(
+                        "the contacted board of the lower cluster does not hold block {cid}: give that board a copy of \
+                         {root}"
+                    )))
+                }
                 Ok(_) => {
                     if pinned {
                         self.report_damaged(root).await;
@@ -200,10 +203,13 @@ impl Kubo {
         }
     }
 
-    async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
+    async fn fetch(&self, cid: &Cid) -> Result<Bytes> {
         let waiting = format!("the search for block {cid}");
-        let block =
-            runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await?;
+        runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await
+    }
+
+    async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
+        let block = self.fetch(cid).await?;
         self.reporter.report(Damage::Blocks { found: 0, repaired: 1 }).await;
         Ok(block)
     }

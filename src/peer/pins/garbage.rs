@@ -238,25 +238,29 @@ impl PinService {
             .await;
             rows = reader;
             let Some(page) = page? else { return Ok(()) };
-            let pin = |cid: Cid| async move {
-                let Some(pin) = self.local.find(&cid)? else { return Ok(()) };
-                let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
-                // The root may be an upload whose links have not arrived, and nothing else keeps it.
-                let keeps_root = outcome != LocalPinOutcome::Pinned
-                    && pin.mode == PinMode::Recursive
-                    && !self.local.ipfs.is_cluster()
-                    && self.is_plain_fetch(&pin)?;
-                if keeps_root {
-                    self.local.tracker().pin_if_here(&cid, PinMode::Direct).await?;
-                }
-                Ok(())
-            };
             let cids = page.iter().filter_map(|row| Cid::try_from(row.key.as_slice()).ok());
-            let pins: Vec<_> = cids.map(pin).collect();
+            let pins: Vec<_> = cids.map(|cid| self.pin_before_collection(cid)).collect();
             let pinned: Vec<Result<()>> =
                 futures::stream::iter(pins).buffer_unordered(PINS_AT_ONCE).collect().await;
             pinned.into_iter().collect::<Result<()>>()?;
         }
+    }
+
+    /// Pins all of a pin's content if that is here. Otherwise it pins the root of a plain fetch, which may be an upload
+    /// whose links have not arrived.
+    async fn pin_before_collection(&self, cid: Cid) -> Result<()> {
+        let (ipfs, tracker) = (&self.local.ipfs, self.local.tracker());
+        let Some(pin) = self.local.find(&cid)? else { return Ok(()) };
+        let has_direct_pin = ipfs.pin_state(&cid).await? == IpfsPin::Direct;
+        let keeps_root = pin.mode == PinMode::Recursive && !ipfs.is_cluster() && self.is_plain_fetch(&pin)?;
+        // Kubo would wait a whole `pin_timeout` for the missing block, in every collection.
+        if keeps_root && has_direct_pin && ipfs.verify(&cid, pin.mode).await == Ok(false) {
+            return Ok(());
+        }
+        if tracker.pin_if_here(&cid, pin.mode).await? != LocalPinOutcome::Pinned && keeps_root {
+            tracker.pin_if_here(&cid, PinMode::Direct).await?;
+        }
+        Ok(())
     }
 
     /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while

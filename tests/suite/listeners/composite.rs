@@ -28,6 +28,14 @@ fn above(lower: &[&Cluster]) -> Cluster {
     })
 }
 
+/// One peer that gives up on a pin before the board below it does.
+fn impatient_above(lower: &Peer) -> Cluster {
+    Cluster::with(1, |_, config| {
+        behind(config, &[proxy_of(lower)]);
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into();
+    })
+}
+
 /// The status and error of a pin on the peer called `name`, as reported by `peer`.
 fn says(peer: &Peer, cid: &str, name: &str) -> (String, String) {
     let info = peer.json("GET", &format!("/pins/{cid}"));
@@ -211,6 +219,35 @@ fn a_block_from_another_cluster_does_not_verify_the_copy_of_a_lower_one() {
     top.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", top.id()));
     support::files::becomes(true, || top.log().contains(&format!("give that board a copy of {cid}")));
     assert_eq!(says(&cabin.peers[0], cid, "cabin0").0, "pinned");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_first_put_of_an_upper_peer_does_not_wait_for_its_links() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = Cluster::of(1);
+    // The put races with the tracker's first call.
+    for missing in 1..=3 {
+        let upper = impatient_above(&lower.peers[0]);
+        let value = format!(r#"{{"more":{{"/":"{}"}}}}"#, cid_of(missing));
+        let cid = ipfs_fed(&upper.peers[0], &["dag", "put", "--pin"], value.as_bytes());
+        upper.peers[0].wait_status(cid.trim(), "pin_error", 1);
+        assert_eq!(lower.peers[0].json("GET", &format!("/allocations/{}", cid.trim()))["mode"], "recursive");
+    }
+}
+
+#[test]
+#[ignore = "slow: waits for the lost block"]
+fn the_scrub_of_an_upper_peer_finds_a_block_that_the_lower_cluster_has_lost() {
+    let Some(fold) = Proxied::of(1) else { return };
+    let upper = impatient_above(fold.peer(0));
+    let (top, content) = (&upper.peers[0], b"the only copy");
+    let cid = ipfs_fed(top, &["block", "put", "--pin"], content);
+    top.wait_status(cid.trim(), "pinned", 1);
+    let files = support::damage::files_below(&fold.kubos[0].folder().join("blocks"));
+    let block = files.iter().find(|file| std::fs::read(file).is_ok_and(|bytes| bytes == content));
+    std::fs::remove_file(block.expect("the block's file")).expect("removed");
+    top.refuses(&["scrub", "--wait"], "damaged");
 }
 
 #[test]

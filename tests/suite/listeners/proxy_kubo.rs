@@ -134,6 +134,24 @@ fn kubo_pins_a_value_before_the_answer_names_it_and_only_as_long_as_the_cluster_
 }
 
 #[test]
+#[ignore = "slow: waits for the pin's timeout"]
+fn a_value_that_waits_for_its_link_does_not_hold_up_a_collection() {
+    let Some(fold) = Proxied::with(1, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "20s".into();
+    }) else {
+        return;
+    };
+    let value = json!({ "more": { "/": cid_of(77) } }).to_string();
+    let cid = ipfs_fed(fold.peer(0), &["dag", "put", "--pin"], value.as_bytes());
+    fold.peer(0).wait_status(cid.trim(), "pin_error", 1);
+    let began = Instant::now();
+    fold.peer(0).does(&["ipfs", "gc"]);
+    let took = began.elapsed();
+    assert!(fold.kubos[0].has_pinned(cid.trim(), "direct"));
+    testkit::assert_in_time!(took < Duration::from_secs(20), "the collection took {took:?}");
+}
+
+#[test]
 #[ignore = "slow: CPU time"]
 fn a_block_that_is_unpinned_while_it_is_queued_leaves_no_pin_in_kubo() {
     let Some(fold) = Proxied::of(1) else { return };

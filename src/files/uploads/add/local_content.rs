@@ -8,7 +8,7 @@ use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_ipfs::unixfs::{links_of, BlockGetter};
-use pinfold_ipfs::{copy_dag, is_unsupported, LocalPinOutcome};
+use pinfold_ipfs::{copy_dag, is_unsupported, IpfsPin, LocalPinOutcome};
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_state::Pin;
 use std::sync::Arc;
@@ -51,8 +51,11 @@ impl FileService {
     /// Has Kubo pin what was uploaded now, since a collection on Kubo itself could come before the tracker's turn.
     async fn pin_in_kubo(&self, pin: &Pin, mode: PinMode) -> Result<()> {
         let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
-        let is_plain_kubo = ipfs.embedded().is_none() && !ipfs.is_cluster();
-        if !is_plain_kubo || !pin.is_allocated_to(&self.local.me) {
+        if ipfs.embedded().is_some() || !pin.is_allocated_to(&self.local.me) {
+            return Ok(());
+        }
+        // A lower cluster shows itself only in its answer to this call.
+        if ipfs.pin_state(cid).await? == IpfsPin::Recursive || ipfs.is_cluster() {
             return Ok(());
         }
         let is_whole = match self.local.tracker().pin_if_here(cid, mode).await? {
@@ -101,8 +104,8 @@ impl BlockGetter for KuboBlocks {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         match self.0.get(cid).await {
             Err(error) if error.kind() == Kind::Corrupt => Err(Error::ipfs(format!(
-                "Kubo has a damaged copy of {cid}: run `pinfold scrub --wait`, or delete it in Kubo with `ipfs block rm` \
-                 if nothing pins it, and then upload it again"
+                "Kubo has a damaged copy of {cid}: run `pinfold scrub --wait`; if that finds nothing, remove any pin of \
+                 it with `pinfold pin rm`, delete it in Kubo with `ipfs block rm`, and upload it again"
             ))),
             read => read,
         }
