@@ -14,9 +14,10 @@ use futures::{stream, Stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_base::types::PUBLIC_KEY;
 use pinfold_state::tree::{
-    AddedClaim, Claim, EntryId, FolderForm, LeaderNote, Lookup as _, Node, NodePath, Op, OpBatch,
-    RemovalOrigin, StoredCid, REMOVED, ROOT,
+    has_private_mark, AddedClaim, Claim, EntryId, FolderForm, LeaderNote, Lookup as _, Node, NodePath, Op,
+    OpBatch, RemovalOrigin, StoredCid, REMOVED, ROOT,
 };
 use pinfold_state::{holder, Command, Pin, PinMode, PinReader, PinRequest, PinType, RequestId};
 use std::collections::{HashMap, HashSet};
@@ -271,7 +272,7 @@ impl Files {
         let (mut is_private, deadline) = (false, Instant::now() + COPY_TIMEOUT);
         for (cid, request) in named {
             let Some(pin) = self.service.local.find(&cid)? else { continue };
-            let has_mark = !request.is_replaced() && pin.mark() == Some(false);
+            let has_mark = !request.is_replaced() && has_private_mark(&self.tree, Some(&pin))?;
             let mut batch = OpBatch::default();
             let is_converted = self.gets_copy(&pin, deadline).await
                 && self
@@ -292,7 +293,7 @@ impl Files {
     pub async fn has_private_pin(&self, name: &str) -> Result<bool> {
         for (cid, request) in self.service.pins.all_of(name).await? {
             if !request.is_replaced()
-                && self.service.local.find(&cid)?.is_some_and(|pin| pin.mark() == Some(false))
+                && has_private_mark(&self.tree, self.service.local.find(&cid)?.as_ref())?
             {
                 return Ok(true);
             }
@@ -361,7 +362,12 @@ impl Files {
         .await
         {
             Ok(mut subtree) => {
-                let PinRequest { name, metadata, .. } = label.request.clone();
+                let PinRequest { name, mut metadata, .. } = label.request.clone();
+                // The label of a plain pin has the record's mark, which may be another claim's, and may have ended.
+                if label.request.id == 0 {
+                    metadata.remove(PUBLIC_KEY);
+                    metadata.extend(pin.mark().map(|mark| (PUBLIC_KEY.to_owned(), mark.to_string())));
+                }
                 let copies =
                     Some(pin.factors()).filter(|own| *own != self.default_copies() && own.check().is_ok());
                 subtree.top.terms.claim = Claim::Added(Box::new(AddedClaim {

@@ -340,3 +340,16 @@ fn a_public_mark_that_has_ended_keeps_no_other_claim_from_taking_a_private_one()
         assert_withheld(board, &stranger, &note, change);
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_named_pin_that_becomes_an_entry_takes_no_public_mark_from_another_claim() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    let old = board.add_bytes("diary", "old", &["--no-pin"]);
+    board.runs(&format!("pin add --wait --name diary {old}; private {old}; mkdir two"));
+    board.add_bytes("same", "old", &["--public", "--into", "two"]);
+    board.runs("rm two");
+    let new = board.add_bytes("diary", "new", &["--replace", "diary"]);
+    assert_withheld(board, &stranger, &new, "replaced");
+}
