@@ -28,6 +28,14 @@ pub fn only_archive(backup: impl AsRef<Path>) -> PathBuf {
     archive
 }
 
+/// The file in which a Kubo keeps the block with these bytes.
+pub fn block_file(kubo: &super::kubo::KuboDaemon, part: &[u8]) -> PathBuf {
+    let has_it = |file: &PathBuf| {
+        std::fs::read(file).is_ok_and(|bytes| bytes.windows(part.len()).any(|some| some == part))
+    };
+    files_below(&kubo.folder().join("blocks")).into_iter().find(has_it).expect("a block")
+}
+
 /// Overwrites the end of every copy of these bytes in the block files below a folder.
 pub fn overwrite(folder: &Path, bytes: &[u8]) {
     let mut hits = 0;

@@ -68,6 +68,9 @@ struct PinLine {
     cid: String,
     #[serde(flatten)]
     key: PinEntry,
+    /// Tells a parent cluster that this board's blocks say nothing about the copies of the pin.
+    #[serde(rename = "HeldElsewhere", skip_serializing_if = "std::ops::Not::not")]
+    is_held_elsewhere: bool,
 }
 
 /// A pin in the single-object form.
@@ -97,13 +100,14 @@ impl ListOptions {
     }
 
     fn line(self, pin: &Pin) -> PinLine {
-        PinLine { cid: pin.cid.to_string(), key: self.key(pin) }
+        PinLine { cid: pin.cid.to_string(), key: self.key(pin), is_held_elsewhere: false }
     }
 
     /// The line for a block that is pinned indirectly through `root`.
     fn below(self, cid: &Cid, root: &Cid) -> PinLine {
         let kind = format!("indirect through {root}").into();
-        PinLine { cid: cid.to_string(), key: PinEntry { kind, name: self.names.then(String::new) } }
+        let key = PinEntry { kind, name: self.names.then(String::new) };
+        PinLine { cid: cid.to_string(), key, is_held_elsewhere: false }
     }
 }
 
@@ -158,7 +162,8 @@ impl Proxy {
             if call.composite && !matches!(files.pins()?.holding(&cid).await?, Some((_, PinHealth::Held))) {
                 return Err(not_pinned());
             }
-            return Ok(show.line(pin));
+            let is_held_elsewhere = call.composite && !pin.is_allocated_to(&self.cluster.local().me());
+            return Ok(PinLine { is_held_elsewhere, ..show.line(pin) });
         }
         let is_root = pin.is_some_and(|pin| pin.mode == PinMode::Recursive);
         if call.composite || is_root || matches!(wanted, TypeFilter::Only(_)) {

@@ -115,6 +115,9 @@ pub(super) struct PinLine {
     pub(super) kind: String,
     #[serde(rename = "Name", default)]
     pub(super) name: String,
+    /// Only a lower cluster says this, since 0.43: the board that answers is no holder of the pin.
+    #[serde(rename = "HeldElsewhere", default)]
+    pub(super) is_held_elsewhere: bool,
 }
 
 impl PinLine {

@@ -154,6 +154,10 @@ impl Kubo {
     }
 
     async fn is_pinned(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        Ok(self.find_pin(cid, mode).await?.is_some())
+    }
+
+    async fn find_pin(&self, cid: &Cid, mode: PinMode) -> Result<Option<PinLine>> {
         let kind = kind_of(mode);
         let path = format!("pin/ls?{}&type={kind}&stream=true", arg("arg", &cid.to_string()));
         let listed = async {
@@ -161,14 +165,16 @@ impl Kubo {
             let left = || deadline.saturating_duration_since(Instant::now());
             let called = self.client.call(&path, self.config.ipfs_request_timeout).await?;
             let mut lines = called.lines().at_most(MAX_LINES_PER_CID);
-            let mut found = false;
+            let mut found = None;
             while let Some(line) = lines.next::<PinLine>(left()).await? {
-                found |= line.cid()? == *cid && line.kind.starts_with(kind);
+                if line.cid()? == *cid && line.kind.starts_with(kind) {
+                    found = Some(line);
+                }
             }
             Ok::<_, Error>(found)
         };
         match listed.await {
-            Err(error) if error.message().trim_end().ends_with("not pinned") => Ok(false),
+            Err(error) if error.message().trim_end().ends_with("not pinned") => Ok(None),
             other => other,
         }
     }

@@ -9,7 +9,7 @@ use super::http::arg;
 use super::Kubo;
 use crate::embedded::DagWalk;
 use crate::unixfs::hash::RAW;
-use crate::{is_unsupported, Block, Damage, Ipfs, IpfsPin, PinProgress};
+use crate::{is_unsupported, Block, Damage, PinProgress};
 use bytes::Bytes;
 use cid::Cid;
 use futures::future::join_all;
@@ -46,10 +46,19 @@ enum BlockState {
 impl Kubo {
     /// See [`Ipfs::verify`].
     pub(super) async fn verify_copy(&self, root: &Cid, mode: PinMode) -> Result<bool> {
-        let state = self.pin_state(root).await?;
-        let pinned = matches!((state, mode), (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct));
+        let pin = match self.find_pin(root, PinMode::Recursive).await? {
+            None if mode == PinMode::Direct => self.find_pin(root, mode).await?,
+            found => found,
+        };
+        let pinned = pin.is_some();
         if !self.serves_its_blocks().await? {
             return Ok(pinned);
+        }
+        // What such a board has fetched or could fetch says nothing about the holders, since any cluster may send it.
+        if pin.is_some_and(|pin| pin.is_held_elsewhere) {
+            return Err(Error::invalid(format!(
+                "the contacted board of the lower cluster is no holder: give that board a copy of {root}"
+            )));
         }
         let mut walk = DagWalk::new();
         walk.begin(*root);
@@ -58,13 +67,6 @@ impl Kubo {
             let followed = match self.stored(&cid).await {
                 Ok(BlockState::Whole(block)) if mode == PinMode::Recursive => walk.arrived(&cid, &block),
                 Ok(BlockState::Whole(_)) => Ok(()),
-                // Another of its boards may hold it. The fetch verifies nothing, since any cluster can answer that.
-                Ok(BlockState::Missing) if pinned && self.client.is_cluster() && self.fetch(&cid).await.is_ok() => {
-                    Err(Error::invalid(format!(
-                        "the contacted board of the lower cluster does not hold block {cid}: give that board a copy of \
-                         {root}"
-                    )))
-                }
                 Ok(_) => {
                     if pinned {
                         self.report_damaged(root).await;
@@ -203,13 +205,10 @@ impl Kubo {
         }
     }
 
-    async fn fetch(&self, cid: &Cid) -> Result<Bytes> {
-        let waiting = format!("the search for block {cid}");
-        runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await
-    }
-
     async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
-        let block = self.fetch(cid).await?;
+        let waiting = format!("the search for block {cid}");
+        let block =
+            runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await?;
         self.reporter.report(Damage::Blocks { found: 0, repaired: 1 }).await;
         Ok(block)
     }

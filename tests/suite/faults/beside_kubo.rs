@@ -2,12 +2,11 @@
 
 use super::scrub::{add_album, text};
 use crate::support::cluster::cid_of;
-use crate::support::damage::{files_below, overwrite};
+use crate::support::damage::{block_file, overwrite};
 use crate::support::files::becomes;
 use crate::support::logins::open_to_users;
 use crate::support::node_cluster::{Node, NodeCluster};
 use serde_json::json;
-use std::path::PathBuf;
 
 fn impatient(count: usize) -> Option<NodeCluster> {
     NodeCluster::of(count, Node::Kubo, |_, config| {
@@ -100,14 +99,6 @@ fn replacing_a_rotten_block_spares_one_that_kubo_may_not_read() {
     assert!(unreadable.exists());
 }
 
-/// The file in which a Kubo keeps the block with these bytes.
-fn block_file(fold: &NodeCluster, part: &[u8]) -> PathBuf {
-    let has_it = |file: &PathBuf| {
-        std::fs::read(file).is_ok_and(|bytes| bytes.windows(part.len()).any(|some| some == part))
-    };
-    files_below(&fold.kubos[0].folder().join("blocks")).into_iter().find(has_it).expect("a block")
-}
-
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_collection_spares_the_files_below_a_damaged_folder_block() {
@@ -118,9 +109,10 @@ fn a_collection_spares_the_files_below_a_damaged_folder_block() {
         if !is_pinned {
             fold.kubos[0].ok(&["pin", "rm", &folder]);
         }
-        std::fs::write(block_file(&fold, b"a-long-name"), if is_pinned { "" } else { "garbage" }).unwrap();
+        std::fs::write(block_file(&fold.kubos[0], b"a-long-name"), if is_pinned { "" } else { "garbage" })
+            .unwrap();
         fold.peer(0).refuses(&["ipfs", "gc"], "nothing was collected");
-        assert!(block_file(&fold, b"intact content").exists());
+        assert!(block_file(&fold.kubos[0], b"intact content").exists());
     }
 }
 
@@ -131,7 +123,7 @@ fn the_scrub_goes_past_any_block_that_kubo_cannot_read() {
     let board = fold.peer(0);
     let cids = ["first text", "second text"].map(|text| board.add_bytes(text, text, &["--wait"]));
     for text in ["first text", "second text"] {
-        let file = block_file(&fold, text.as_bytes());
+        let file = block_file(&fold.kubos[0], text.as_bytes());
         std::fs::remove_file(&file).unwrap();
         std::os::unix::fs::symlink(&file, &file).unwrap();
     }
@@ -166,7 +158,7 @@ fn an_unsupported_block_hides_no_damage_and_holds_up_no_repair() {
     board.does(&["pin", "add", "--wait", &root]);
     board.does(&["ipfs", "gc"]);
     for content in ["first block", "long hash", "last block"] {
-        let file = block_file(&fold, content.as_bytes());
+        let file = block_file(&fold.kubos[0], content.as_bytes());
         std::fs::write(&file, "broken").unwrap();
         board.does(&["scrub"]);
         board.wait_status(&root, "pin_error", 1);
@@ -183,7 +175,7 @@ fn a_collection_spares_an_incomplete_folder_of_which_kubo_has_pinned_only_the_ro
     let Some(mut fold) = impatient(1) else { return };
     let album = add_album(&fold.cluster, &["intact", "lost"]);
     fold.kubos[0].ok(&["pin", "rm", &album]);
-    std::fs::remove_file(block_file(&fold, text("lost").as_bytes())).unwrap();
+    std::fs::remove_file(block_file(&fold.kubos[0], text("lost").as_bytes())).unwrap();
     // A restarted Kubo has forgotten that it had the block.
     fold.kubos[0].kill();
     fold.kubos[0].run();
@@ -191,7 +183,7 @@ fn a_collection_spares_an_incomplete_folder_of_which_kubo_has_pinned_only_the_ro
     fold.peer(0).ctl(&["recover", &album]);
     fold.peer(0).wait_status(&album, "pin_error", 1);
     fold.peer(0).refuses(&["ipfs", "gc"], "would drop its blocks");
-    assert!(block_file(&fold, text("intact").as_bytes()).exists());
+    assert!(block_file(&fold.kubos[0], text("intact").as_bytes()).exists());
 }
 
 #[test]
@@ -209,6 +201,6 @@ fn a_direct_pin_that_becomes_recursive_blocks_a_collection_only_if_a_child_is_st
         ));
         board.wait_status(&root, "pin_error", 1);
         assert_eq!(board.ctl(&["ipfs", "gc"]).status.success(), collects, "{links:?}");
-        assert!(block_file(&fold, list.as_bytes()).exists());
+        assert!(block_file(&fold.kubos[0], list.as_bytes()).exists());
     }
 }

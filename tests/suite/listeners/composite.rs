@@ -215,6 +215,8 @@ fn a_block_from_another_cluster_does_not_verify_the_copy_of_a_lower_one() {
     top.does(&["pin", "add", "--wait", "--rmin=1", "--rmax=2", cid]);
     top.wait_status(cid, "pinned", 2);
     support::damage::overwrite(far.path().as_ref(), content);
+    // A block that the contacted board has without holding the pin is no copy either.
+    ipfs_fed(&house.peers[0], &["block", "put"], content);
 
     top.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", top.id()));
     support::files::becomes(true, || top.log().contains(&format!("give that board a copy of {cid}")));
@@ -244,9 +246,7 @@ fn the_scrub_of_an_upper_peer_finds_a_block_that_the_lower_cluster_has_lost() {
     let (top, content) = (&upper.peers[0], b"the only copy");
     let cid = ipfs_fed(top, &["block", "put", "--pin"], content);
     top.wait_status(cid.trim(), "pinned", 1);
-    let files = support::damage::files_below(&fold.kubos[0].folder().join("blocks"));
-    let block = files.iter().find(|file| std::fs::read(file).is_ok_and(|bytes| bytes == content));
-    std::fs::remove_file(block.expect("the block's file")).expect("removed");
+    std::fs::remove_file(support::damage::block_file(&fold.kubos[0], content)).expect("removed");
     top.refuses(&["scrub", "--wait"], "damaged");
 }
 

@@ -153,6 +153,26 @@ fn a_value_that_waits_for_its_link_does_not_hold_up_a_collection() {
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn a_damaged_block_below_a_value_does_not_cost_the_others_in_a_collection() {
+    let Some(fold) = Proxied::with(1, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into();
+    }) else {
+        return;
+    };
+    let (peer, kubo, contents) = (fold.peer(0), &fold.kubos[0], [b"rotten block", b"intact block"]);
+    let hashes = contents.map(|content| ipfs_fed(peer, &["add", "-Qn", "--cid-version=1"], content));
+    let list = json!(hashes.each_ref().map(|cid| json!({ "/": cid.trim() }))).to_string();
+    peer.wait_status(ipfs_fed(peer, &["dag", "put", "--pin"], list.as_bytes()).trim(), "pin_error", 1);
+    for content in contents {
+        ipfs_fed(peer, &["block", "put"], content);
+    }
+    std::fs::write(support::damage::block_file(kubo, contents[0]), "broken").expect("written");
+    peer.ctl(&["ipfs", "gc"]);
+    kubo.ok(&["--offline", "block", "stat", hashes[1].trim()]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn a_block_that_is_unpinned_while_it_is_queued_leaves_no_pin_in_kubo() {
     let Some(fold) = Proxied::of(1) else { return };
     let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);

@@ -51,10 +51,10 @@ impl FileService {
     /// Has Kubo pin what was uploaded now, since a collection on Kubo itself could come before the tracker's turn.
     async fn pin_in_kubo(&self, pin: &Pin, mode: PinMode) -> Result<()> {
         let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
-        if ipfs.embedded().is_some() || !pin.is_allocated_to(&self.local.me) {
+        if ipfs.embedded().is_some() || ipfs.is_cluster() || !pin.is_allocated_to(&self.local.me) {
             return Ok(());
         }
-        // A lower cluster shows itself only in its answer to this call.
+        // A lower cluster shows itself only in its first answer to this call.
         if ipfs.pin_state(cid).await? == IpfsPin::Recursive || ipfs.is_cluster() {
             return Ok(());
         }
