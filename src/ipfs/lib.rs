@@ -248,8 +248,8 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Damage to a pinned copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the
     /// copy; dropping the future cancels it.
     ///
-    /// Kubo's blocks are read through its API and may come from the page cache. A lower cluster, and a daemon
-    /// that serves no blocks, are only asked whether they have the pin.
+    /// Kubo's blocks are read through its API and may come from the page cache. Of a lower cluster, only the contacted
+    /// board is read. A daemon that serves no blocks is only asked whether it has the pin.
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool>;
     /// Whether [`Ipfs::verify`] reads blocks here.
     async fn serves_blocks(&self) -> Result<bool> {
@@ -258,6 +258,10 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Whether a block of a recursive pin that may have links is damaged, which is then reported. Only a node whose
     /// collection follows links without hashing their blocks needs this.
     async fn has_damaged_links(&self, _cid: &Cid) -> Result<bool> {
+        Ok(false)
+    }
+    /// Whether a block of a DAG is certainly missing, so that [`Ipfs::pin_if_here`] would wait in vain.
+    async fn lacks_block(&self, _root: &Cid) -> Result<bool> {
         Ok(false)
     }
     /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.

@@ -481,6 +481,10 @@ impl Ipfs for Kubo {
         self.client.is_cluster()
     }
 
+    async fn lacks_block(&self, root: &Cid) -> Result<bool> {
+        self.find_missing_block(root).await
+    }
+
     async fn has_damaged_links(&self, cid: &Cid) -> Result<bool> {
         self.find_damaged_links(cid).await
     }

@@ -254,7 +254,7 @@ impl PinService {
         let has_direct_pin = ipfs.pin_state(&cid).await? == IpfsPin::Direct;
         let keeps_root = pin.mode == PinMode::Recursive && !ipfs.is_cluster() && self.is_plain_fetch(&pin)?;
         // Kubo would wait a whole `pin_timeout` for the missing block, in every collection.
-        if keeps_root && has_direct_pin && self.any_child(&cid, false).await == Ok(true) {
+        if keeps_root && has_direct_pin && ipfs.lacks_block(&cid).await == Ok(true) {
             return Ok(());
         }
         if tracker.pin_if_here(&cid, pin.mode).await? != LocalPinOutcome::Pinned && keeps_root {
@@ -323,16 +323,16 @@ impl PinService {
             state if plan::covers(state, pin.mode, None) => Ok(false),
             // That pin keeps the root, but nothing below it.
             IpfsPin::Direct if !local.tree().has_files(&pin.cid)? => {
-                Ok(self.any_child(&pin.cid, true).await != Ok(false))
+                Ok(self.stores_child(&pin.cid).await != Ok(false))
             }
             _ => Ok(true),
         }
     }
 
-    /// Whether a block links to one that `is_stored` here, or else to one that is missing.
-    async fn any_child(&self, cid: &Cid, is_stored: bool) -> Result<bool> {
+    /// Whether this board has a block that another one links to.
+    async fn stores_child(&self, cid: &Cid) -> Result<bool> {
         for child in links_of(cid, &self.local.ipfs.get_block(cid, false).await?)? {
-            if self.placement.are_stored(vec![child]).await? == [is_stored] {
+            if self.placement.are_stored(vec![child]).await? == [true] {
                 return Ok(true);
             }
         }

@@ -4,6 +4,7 @@
 use crate::support;
 
 use serde_json::Value;
+use std::process::Stdio;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
 use support::proxied::{behind, ipfs_fed, ipfs_ok, proxy_of, Proxied};
@@ -220,6 +221,33 @@ fn a_block_from_another_cluster_does_not_verify_the_copy_of_a_lower_one() {
 
     top.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", top.id()));
     support::files::becomes(true, || top.log().contains(&format!("give that board a copy of {cid}")));
+    assert_eq!(says(&cabin.peers[0], cid, "cabin0").0, "pinned");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_lower_cluster_whose_holder_is_off_verifies_no_copy() {
+    let Some(_) = support::kubo::needed() else { return };
+    let (mut house, cabin) = (leaf(3, "house"), leaf(1, "cabin"));
+    let mut upper = above(&[&house, &cabin]);
+    upper.peers[0].restart_past_first_comparison();
+    upper.peers[0].wait_candidates(2);
+    let (top, far) = (&upper.peers[0], &house.peers[2]);
+    let boards = [&house.peers[0], far, &cabin.peers[0]];
+    let [cid, ..] = boards.map(|board| ipfs_fed(board, &["block", "put"], b"held far away"));
+    let cid = cid.trim();
+    far.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", far.id()));
+    far.wait_status(cid, "pinned", 1);
+    top.does(&["pin", "add", "--wait", "--rmin=1", "--rmax=2", cid]);
+    top.wait_status(cid, "pinned", 2);
+    house.peers[2].kill();
+
+    let mut drain = support::cluster::pinfold();
+    drain.args(["-c", top.path(), "drain", "upper1"]).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut drain = drain.spawn().expect("pinfold starts");
+    let has_refused = |peer: &Peer| peer.log().contains("failed its verification");
+    support::files::becomes(true, || upper.peers.iter().any(has_refused));
+    drain.kill().and_then(|()| drain.wait()).expect("ended");
     assert_eq!(says(&cabin.peers[0], cid, "cabin0").0, "pinned");
 }
 

@@ -141,9 +141,15 @@ fn a_value_that_waits_for_its_link_does_not_hold_up_a_collection() {
     }) else {
         return;
     };
-    let value = json!({ "more": { "/": cid_of(77) } }).to_string();
-    let cid = ipfs_fed(fold.peer(0), &["dag", "put", "--pin"], value.as_bytes());
-    fold.peer(0).wait_status(cid.trim(), "pin_error", 1);
+    let put = |link: &str| {
+        let value = json!({ "more": { "/": link.trim() } }).to_string();
+        ipfs_fed(fold.peer(0), &["dag", "put", "--pin"], value.as_bytes())
+    };
+    let inner = put(&cid_of(77));
+    let cid = put(&inner);
+    for waiting in [&inner, &cid] {
+        fold.peer(0).wait_status(waiting.trim(), "pin_error", 1);
+    }
     let began = Instant::now();
     fold.peer(0).does(&["ipfs", "gc"]);
     let took = began.elapsed();

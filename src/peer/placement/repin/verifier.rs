@@ -20,7 +20,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
 use pinfold_state::PinMode;
-use pinfold_tracker::plan::TrackerRecord;
+use pinfold_tracker::plan::{covers, TrackerRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -250,6 +250,13 @@ impl CopyVerifier {
     pub(crate) fn new(service: &Arc<PlacementService>, number: usize) -> Self {
         CopyVerifier { service: service.clone(), number, job: None }
     }
+
+    async fn is_intact(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        let ipfs = &self.service.local.ipfs;
+        // A lower cluster reports no pin while its holders are off, and the contacted board may only have fetched the blocks.
+        Ok(ipfs.verify(cid, mode).await?
+            && (!ipfs.is_cluster() || covers(ipfs.pin_state(cid).await?, mode, None)))
+    }
 }
 
 #[async_trait]
@@ -283,7 +290,7 @@ impl Worker for CopyVerifier {
             verifier.until_abandoned(id).await;
             Ok(false)
         };
-        let verdict = smol::future::or(self.service.local.ipfs.verify(&cid, mode), abandoned).await;
+        let verdict = smol::future::or(self.is_intact(&cid, mode), abandoned).await;
         if let Some(job) = verifier.jobs.lock().all.get_mut(&id) {
             job.stage = VerifyStage::Done { is_intact: verdict == Ok(true) };
         }
