@@ -203,6 +203,16 @@ pub enum LocalPinOutcome {
     TimedOut,
 }
 
+/// What [`Ipfs::inspect_dag`] has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoredDag {
+    Whole,
+    /// A block is certainly missing.
+    Incomplete,
+    /// A block does not match its CID or is unsupported, or the node serves no blocks.
+    Unverifiable,
+}
+
 /// Whether a walk through a DAG has failed at a block that may be intact, but that pinfold cannot read: because of its codec,
 /// hash, size or encoding, or because another board of a lower cluster holds it.
 pub fn is_unsupported(error: &Error) -> bool {
@@ -260,9 +270,14 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn has_damaged_links(&self, _cid: &Cid) -> Result<bool> {
         Ok(false)
     }
-    /// Whether a block of a DAG is certainly missing, so that [`Ipfs::pin_if_here`] would wait in vain.
-    async fn lacks_block(&self, _root: &Cid) -> Result<bool> {
-        Ok(false)
+    /// Reads what a pin would keep, fetching nothing, to explain why [`Ipfs::pin_if_here`] fails. Unless a block is certainly
+    /// missing, a block that the node fails to read is an error.
+    async fn inspect_dag(&self, _root: &Cid, _mode: PinMode) -> Result<StoredDag> {
+        Ok(StoredDag::Unverifiable)
+    }
+    /// Whether the node may store a block of a DAG that none of its pins keeps. The search ends at missing blocks.
+    async fn has_unpinned_blocks(&self, _root: &Cid) -> Result<bool> {
+        Ok(true)
     }
     /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.
     async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {

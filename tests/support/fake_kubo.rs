@@ -58,6 +58,9 @@ pub const GARBAGE: [&str; 2] = [
     "bafkreia5soyosjro42brn4n2jrwu77la6log53d4yvh5tvfgqwzy7a4u2y",
 ];
 
+/// The one block that a searching daemon returns: the empty one, inlined in its CID.
+pub const EMPTY_BLOCK: &str = "bafkqaaa";
+
 /// Steps of a slow pin, and the pause after each.
 pub const STEPS: (u32, Duration) = (8, Duration::from_millis(500));
 
@@ -295,6 +298,7 @@ fn answer(url: &str, mood: DaemonBehaviour, store: &mut Store) -> (u16, String) 
             let trouble = "{\"Key\":{},\"Error\":\"a block cannot be removed: input/output error\"}\n";
             (200, line(GARBAGE[0]) + trouble + &line(GARBAGE[1]))
         }
+        "block/get" if mood == DaemonBehaviour::Searching && cid == EMPTY_BLOCK => (200, String::new()),
         "swarm/peers" => (200, r#"{"Peers":null}"#.to_owned()),
         "pin/ls"
             if !cid.is_empty() && !pins.contains(&cid) || argument("type") == "direct" && !cid.is_empty() =>

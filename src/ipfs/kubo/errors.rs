@@ -44,8 +44,10 @@ const DAMAGED: [&str; 6] = [
     "cbor: ",
     "invalid wireType",
 ];
+/// The Unix message for a disk that fails to read, which may be temporary.
+pub(super) const IO_ERROR: &str = "input/output error";
 /// What Kubo says of a stored block that it cannot return.
-const UNREADABLE: [&str; 2] = ["different hash than requested", "input/output error"];
+const UNREADABLE: [&str; 2] = ["different hash than requested", IO_ERROR];
 
 /// Converts an error message from a daemon that understood the call.
 pub(super) fn refusal(shown: &str, path: &str, status: u16, words: &str) -> Error {

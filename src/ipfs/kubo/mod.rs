@@ -25,6 +25,7 @@
 //! | `answers` | Kubo's response types |
 //! | `upload` | blocks as multipart bodies |
 //! | `verify` | verifying and repairing a copy |
+//! | `unpinned` | what a collection would delete |
 
 mod answers;
 pub mod dial;
@@ -35,6 +36,7 @@ pub mod inventory;
 mod listing;
 pub mod pool;
 mod stall;
+mod unpinned;
 mod upload;
 mod verify;
 mod watch;
@@ -50,7 +52,7 @@ use crate::stall::{INCOMPLETE_IN_KUBO, NO_PROVIDER};
 use crate::unixfs::{self, hash, BlockGetter};
 use crate::{
     Availability, Block, DamageSender, Ipfs, IpfsId, IpfsPin, LocalPinOutcome, NodeRun, PinProgress, PinTask,
-    RepoFacts, RepoStat,
+    RepoFacts, RepoStat, StoredDag,
 };
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
@@ -481,8 +483,12 @@ impl Ipfs for Kubo {
         self.client.is_cluster()
     }
 
-    async fn lacks_block(&self, root: &Cid) -> Result<bool> {
-        self.find_missing_block(root).await
+    async fn inspect_dag(&self, root: &Cid, mode: PinMode) -> Result<StoredDag> {
+        self.read_dag(root, mode).await
+    }
+
+    async fn has_unpinned_blocks(&self, root: &Cid) -> Result<bool> {
+        self.find_unpinned_block(root).await
     }
 
     async fn has_damaged_links(&self, cid: &Cid) -> Result<bool> {

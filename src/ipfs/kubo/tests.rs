@@ -329,6 +329,26 @@ fn a_local_pin_that_waits_in_vain_differs_from_a_refused_one() {
 }
 
 #[test]
+fn a_failed_read_is_neither_a_missing_block_nor_a_damaged_one() {
+    let block = hash::cid_of(1, hash::RAW, b"hello");
+    let error = |words: &str| ScriptedReply::Status(500, format!(r#"{{"Message":"{words}"}}"#));
+    for (reply, expected) in [
+        (ScriptedReply::Json("hello".into()), Some(StoredDag::Whole)),
+        (ScriptedReply::Json("hellO".into()), Some(StoredDag::Unverifiable)),
+        (error("block in storage has different hash than requested"), Some(StoredDag::Unverifiable)),
+        (error("block was not found locally"), Some(StoredDag::Incomplete)),
+        (error("input/output error"), None),
+        (error("too many open files"), None),
+    ] {
+        let fake = FakeDaemon::start(&[
+            ("block/get?arg=bafkqaaa", ScriptedReply::Json(String::new())),
+            ("block/get", reply.clone()),
+        ]);
+        assert_eq!(block_on(kubo(&fake).inspect_dag(&block, PinMode::Recursive)).ok(), expected, "{reply:?}");
+    }
+}
+
+#[test]
 fn a_full_repository_takes_only_what_it_has() {
     let stat = |size| ScriptedReply::Json(format!("{{\"RepoSize\":{size},\"StorageMax\":30}}"));
     let with = |size, have| {

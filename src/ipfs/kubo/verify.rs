@@ -104,20 +104,6 @@ impl Kubo {
         Ok(false)
     }
 
-    /// See [`Ipfs::lacks_block`].
-    pub(super) async fn find_missing_block(&self, root: &Cid) -> Result<bool> {
-        let mut walk = DagWalk::new();
-        walk.begin(*root);
-        while let Some(cid) = walk.next_unvisited() {
-            match self.stored(&cid).await? {
-                BlockState::Whole(block) => walk.arrived(&cid, &block)?,
-                BlockState::Missing => return Ok(true),
-                BlockState::Damaged | BlockState::Unreadable(_) => {}
-            }
-        }
-        Ok(false)
-    }
-
     /// Has the daemon fetch every block of a DAG that it lacks or has damaged.
     pub(super) async fn replace_bad_blocks(
         &self,

@@ -14,9 +14,8 @@ use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::unixfs::links_of;
 use pinfold_ipfs::{
-    FilePage, IpfsPin, LocalPinOutcome, ReleaseGuard, WantedContent, WantedRoot, WantedWhere,
+    FilePage, IpfsPin, LocalPinOutcome, ReleaseGuard, StoredDag, WantedContent, WantedRoot, WantedWhere,
 };
 use pinfold_state::private_garbage::last_private_garbage;
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
@@ -33,6 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pins that an IPFS daemon is asked for at once, before it collects.
 const PINS_AT_ONCE: usize = 8;
+/// How often a daemon is asked to pin content that it has in full. A read may have failed only the first time.
+const PIN_ATTEMPTS: usize = 2;
 /// Statuses that are read in one go.
 const PAGE: usize = 500;
 /// How long a collection waits for other boards to verify their copies. An upload may be waiting for it.
@@ -252,15 +253,50 @@ impl PinService {
         let (ipfs, tracker) = (&self.local.ipfs, self.local.tracker());
         let Some(pin) = self.local.find(&cid)? else { return Ok(()) };
         let has_direct_pin = ipfs.pin_state(&cid).await? == IpfsPin::Direct;
-        let keeps_root = pin.mode == PinMode::Recursive && !ipfs.is_cluster() && self.is_plain_fetch(&pin)?;
+        // `check_no_last_copies` guards what this board may have held.
+        if ipfs.is_cluster() || !self.is_plain_fetch(&pin)? {
+            return tracker.pin_if_here(&cid, pin.mode).await.map(drop);
+        }
+        let is_recursive = pin.mode == PinMode::Recursive;
         // Kubo would wait a whole `pin_timeout` for the missing block, in every collection.
-        if keeps_root && has_direct_pin && ipfs.lacks_block(&cid).await == Ok(true) {
+        if is_recursive
+            && has_direct_pin
+            && ipfs.inspect_dag(&cid, pin.mode).await == Ok(StoredDag::Incomplete)
+        {
             return Ok(());
         }
-        if tracker.pin_if_here(&cid, pin.mode).await? != LocalPinOutcome::Pinned && keeps_root {
-            tracker.pin_if_here(&cid, PinMode::Direct).await?;
+        if !self.pin_if_whole(&cid, pin.mode).await? && is_recursive {
+            self.pin_if_whole(&cid, PinMode::Direct).await?;
         }
         Ok(())
+    }
+
+    /// Returns whether the daemon has made the pin. A failed read or a timeout is an error, since the content may be whole.
+    async fn pin_if_whole(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        let mut outcome = LocalPinOutcome::Refused;
+        for _ in 0..PIN_ATTEMPTS {
+            outcome = self.local.tracker().pin_if_here(cid, mode).await?;
+            if outcome == LocalPinOutcome::Pinned {
+                return Ok(true);
+            }
+            let stored = self.local.ipfs.inspect_dag(cid, mode).await.map_err(|error| {
+                Error::conflict(format!(
+                    "nothing was collected, because the IPFS daemon can neither pin nor read {cid} ({error}): check its \
+                     disk and the permissions in its repository, or remove that pin"
+                ))
+            })?;
+            if stored != StoredDag::Whole {
+                return Ok(false);
+            }
+        }
+        if outcome == LocalPinOutcome::TimedOut {
+            return Err(Error::conflict(format!(
+                "nothing was collected, because the IPFS daemon has not pinned {cid} in time, although it has the content: \
+                 try again when it is less busy, or remove that pin"
+            )));
+        }
+        // Kubo refuses some blocks that pinfold can decode, and those must not block all collections.
+        Ok(false)
     }
 
     /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while
@@ -323,20 +359,10 @@ impl PinService {
             state if plan::covers(state, pin.mode, None) => Ok(false),
             // That pin keeps the root, but nothing below it.
             IpfsPin::Direct if !local.tree().has_files(&pin.cid)? => {
-                Ok(self.stores_child(&pin.cid).await != Ok(false))
+                Ok(local.ipfs.has_unpinned_blocks(&pin.cid).await != Ok(false))
             }
             _ => Ok(true),
         }
-    }
-
-    /// Whether this board has a block that another one links to.
-    async fn stores_child(&self, cid: &Cid) -> Result<bool> {
-        for child in links_of(cid, &self.local.ipfs.get_block(cid, false).await?)? {
-            if self.placement.are_stored(vec![child]).await? == [true] {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     async fn has_any(&self, filter: StatusFilter) -> Result<bool> {

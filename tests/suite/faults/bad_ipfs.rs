@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, Peer, PATIENCE, SECRET};
 use support::dice::Dice;
-use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo, GARBAGE};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo, EMPTY_BLOCK, GARBAGE};
 use support::wait_for;
 
 /// A peer that uses the daemon at this address.
@@ -243,4 +243,18 @@ fn garbage_that_was_collected_is_told_with_what_went_wrong() {
         answer.contains("input/output error") && GARBAGE.iter().all(|cid| answer.contains(cid)),
         "{answer}"
     );
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn nothing_is_collected_if_pinning_stored_content_times_out() {
+    let tmp = tempfile::tempdir().expect("folder");
+    let at = free_port();
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Searching);
+    let mut peer = peer_of(&tmp, at);
+    peer.start(&["daemon"]);
+    peer.json("POST", &format!("/pins/{EMPTY_BLOCK}"));
+    pin_error(&peer, EMPTY_BLOCK);
+    peer.refuses(&["ipfs", "gc"], "although it has the content");
+    assert!(daemon.asked("repo/gc").is_empty());
 }
