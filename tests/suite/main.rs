@@ -193,6 +193,7 @@ mod public {
     mod linked_folders;
     mod moving_in;
     mod names;
+    mod outweighed_marks;
     mod privacy;
     mod providers;
     mod restore_search;
