@@ -201,16 +201,19 @@ pub enum LocalPinOutcome {
     Refused,
     /// Kubo waits for a collection to end, and for a missing block below the root.
     TimedOut,
+    /// Once its disk has been full, Kubo may store blocks again, but no pins until it is restarted.
+    DiskFull,
 }
 
 /// What [`Ipfs::inspect_dag`] has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoredDag {
-    Whole,
-    /// A block is certainly missing.
+    /// Nothing is missing or damaged, as far as pinfold can read the blocks and follow their links.
+    MayBeWhole,
+    /// A block is certainly missing, or the node does not accept its CID.
     Incomplete,
-    /// A block does not match its CID or is unsupported, or the node serves no blocks.
-    Unverifiable,
+    /// A block does not match its CID, or the node serves no blocks.
+    Unusable,
 }
 
 /// Whether a walk through a DAG has failed at a block that may be intact, but that pinfold cannot read: because of its codec,
@@ -273,7 +276,7 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Reads what a pin would keep, fetching nothing, to explain why [`Ipfs::pin_if_here`] fails. Unless a block is certainly
     /// missing, a block that the node fails to read is an error.
     async fn inspect_dag(&self, _root: &Cid, _mode: PinMode) -> Result<StoredDag> {
-        Ok(StoredDag::Unverifiable)
+        Ok(StoredDag::Unusable)
     }
     /// Whether the node may store a block of a DAG that none of its pins keeps. The search ends at missing blocks.
     async fn has_unpinned_blocks(&self, _root: &Cid) -> Result<bool> {

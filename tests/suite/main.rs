@@ -91,6 +91,7 @@ mod faults {
     mod failover;
     mod full_disk;
     mod host_faults;
+    mod kubo_collections;
     mod kubo_faults;
     mod leader_death;
     mod linear;

@@ -49,11 +49,18 @@ pub(super) const IO_ERROR: &str = "input/output error";
 /// What Kubo says of a stored block that it cannot return.
 const UNREADABLE: [&str; 2] = ["different hash than requested", IO_ERROR];
 
+/// Whether Kubo has refused a call because a denylist has its CID.
+pub(super) fn is_denied(error: &Error) -> bool {
+    error.message().contains("is blocked and cannot be provided")
+}
+
 /// Converts an error message from a daemon that understood the call.
 pub(super) fn refusal(shown: &str, path: &str, status: u16, words: &str) -> Error {
     let says = |any: &[&str]| any.iter().any(|part| words.contains(part));
     let (kind, advice) = if says(&FULL) {
-        let fix = "free some space there (pinfold ipfs gc removes what is not pinned), or pin elsewhere";
+        let fix =
+            "free some space there (pinfold ipfs gc removes what is not pinned), or pin elsewhere; restart \
+                   the daemon if this error outlasts the lack of space";
         (Kind::Full, format!("; the disk of the IPFS daemon at {shown} is full: {fix}"))
     } else if name_of(path) == "pin/add" && says(&DAMAGED) {
         let fix =

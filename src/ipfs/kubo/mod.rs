@@ -107,6 +107,7 @@ pub struct Kubo {
     listing: Arc<listing::PinListing>,
     stall: Arc<stall::StallDetector>,
     repairs: Arc<verify::Repairs>,
+    missing: Arc<unpinned::MissingBlocks>,
     reporter: DamageReporter,
     /// See [`PROVIDERS_AT_ONCE`].
     dials: Arc<Semaphore>,
@@ -129,6 +130,7 @@ impl Kubo {
             listing: Arc::default(),
             stall: Arc::default(),
             repairs: Arc::default(),
+            missing: Arc::default(),
             reporter: DamageReporter::default(),
             dials: Arc::new(Semaphore::new(PROVIDERS_AT_ONCE)),
         })
@@ -161,12 +163,11 @@ impl Kubo {
 
     async fn find_pin(&self, cid: &Cid, mode: PinMode) -> Result<Option<PinLine>> {
         let kind = kind_of(mode);
-        let path = format!("pin/ls?{}&type={kind}&stream=true", arg("arg", &cid.to_string()));
-        let listed = async {
+        let search = |path: String, max_lines: u64| async move {
             let deadline = Instant::now() + self.config.ipfs_request_timeout;
             let left = || deadline.saturating_duration_since(Instant::now());
             let called = self.client.call(&path, self.config.ipfs_request_timeout).await?;
-            let mut lines = called.lines().at_most(MAX_LINES_PER_CID);
+            let mut lines = called.lines().at_most(max_lines);
             let mut found = None;
             while let Some(line) = lines.next::<PinLine>(left()).await? {
                 if line.cid()? == *cid && line.kind.starts_with(kind) {
@@ -175,8 +176,13 @@ impl Kubo {
             }
             Ok::<_, Error>(found)
         };
-        match listed.await {
+        let path = format!("pin/ls?{}&type={kind}&stream=true", arg("arg", &cid.to_string()));
+        match search(path, MAX_LINES_PER_CID).await {
             Err(error) if error.message().trim_end().ends_with("not pinned") => Ok(None),
+            // Kubo answers no question about such a CID, but lists it among all pins.
+            Err(error) if errors::is_denied(&error) => {
+                Box::pin(search(format!("pin/ls?type={kind}&stream=true"), u64::MAX)).await
+            }
             other => other,
         }
     }
@@ -450,6 +456,7 @@ impl Ipfs for Kubo {
             Ok(()) => Ok(LocalPinOutcome::Pinned),
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             Err(error) if error.kind() == Kind::Timeout => Ok(LocalPinOutcome::TimedOut),
+            Err(error) if error.kind() == Kind::Full => Ok(LocalPinOutcome::DiskFull),
             Err(_) => Ok(LocalPinOutcome::Refused),
         }
     }
@@ -523,6 +530,9 @@ impl Ipfs for Kubo {
                         .iter()
                         .any(|w| error.message().contains(w)) =>
             {
+                Ok(())
+            }
+            Err(error) if errors::is_denied(&error) && self.pin_state(cid).await? == IpfsPin::Unpinned => {
                 Ok(())
             }
             other => other,

@@ -333,10 +333,12 @@ fn a_failed_read_is_neither_a_missing_block_nor_a_damaged_one() {
     let block = hash::cid_of(1, hash::RAW, b"hello");
     let error = |words: &str| ScriptedReply::Status(500, format!(r#"{{"Message":"{words}"}}"#));
     for (reply, expected) in [
-        (ScriptedReply::Json("hello".into()), Some(StoredDag::Whole)),
-        (ScriptedReply::Json("hellO".into()), Some(StoredDag::Unverifiable)),
-        (error("block in storage has different hash than requested"), Some(StoredDag::Unverifiable)),
+        (ScriptedReply::Json("hello".into()), Some(StoredDag::MayBeWhole)),
+        (ScriptedReply::Json("hellO".into()), Some(StoredDag::Unusable)),
+        (error("block in storage has different hash than requested"), Some(StoredDag::Unusable)),
         (error("block was not found locally"), Some(StoredDag::Incomplete)),
+        (error("it is blocked and cannot be provided"), Some(StoredDag::Incomplete)),
+        (ScriptedReply::Json("x".repeat(MAX_BLOCK + 1)), Some(StoredDag::MayBeWhole)),
         (error("input/output error"), None),
         (error("too many open files"), None),
     ] {
@@ -346,6 +348,26 @@ fn a_failed_read_is_neither_a_missing_block_nor_a_damaged_one() {
         ]);
         assert_eq!(block_on(kubo(&fake).inspect_dag(&block, PinMode::Recursive)).ok(), expected, "{reply:?}");
     }
+}
+
+#[test]
+fn a_second_look_at_an_incomplete_dag_reads_only_the_missing_block() {
+    let [stored, missing] = ["stored", "missing"].map(|text| hash::cid_of(1, hash::RAW, text.as_bytes()));
+    let links = format!(r#"[{{"/":"{stored}"}},{{"/":"{missing}"}}]"#);
+    let root = hash::cid_of(1, hash::DAG_JSON, links.as_bytes());
+    let [of_root, of_stored] = [root, stored].map(|cid| format!("block/get?arg={cid}"));
+    let fake = FakeDaemon::start(&[
+        ("block/get?arg=bafkqaaa", ScriptedReply::Json(String::new())),
+        (&of_root, ScriptedReply::Json(links)),
+        (&of_stored, ScriptedReply::Json("stored".into())),
+        ("block/get", ScriptedReply::Status(500, r#"{"Message":"block was not found locally"}"#.into())),
+    ]);
+    let kubo = kubo(&fake);
+    for _ in 0..2 {
+        assert_eq!(block_on(kubo.inspect_dag(&root, PinMode::Recursive)), Ok(StoredDag::Incomplete));
+    }
+    assert_eq!([stored, missing].map(|cid| fake.count(&cid.to_string())), [1, 2]);
+    assert_eq!(block_on(kubo.inspect_dag(&root, PinMode::Direct)), Ok(StoredDag::MayBeWhole));
 }
 
 #[test]

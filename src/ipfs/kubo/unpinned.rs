@@ -1,49 +1,83 @@
 //! Inspects what the daemon stores without a recursive pin, which its next collection would delete.
 
 use super::answers::PinLine;
-use super::errors::IO_ERROR;
+use super::errors::{is_denied, IO_ERROR};
 use super::http::arg;
 use super::Kubo;
 use crate::embedded::DagWalk;
-use crate::unixfs::{hash, links_of};
+use crate::unixfs::hash;
 use crate::{is_unsupported, Ipfs, IpfsPin, StoredDag};
+use bytes::Bytes;
 use cid::Cid;
+use parking_lot::Mutex;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::types::PinMode;
+use std::collections::HashMap;
 
 /// Blocks in one search for indirect pins. Kubo walks all its pins for each search.
 const BLOCKS_PER_SEARCH: usize = 500;
+/// Incomplete DAGs that are remembered.
+const MAX_REMEMBERED: usize = 4096;
+
+/// For the root of an incomplete DAG, a block that it has lacked. Finding that block again could take hours of reading.
+#[derive(Default)]
+pub(super) struct MissingBlocks(Mutex<HashMap<Cid, Cid>>);
+
+impl MissingBlocks {
+    fn remember(&self, root: Cid, missing: Cid) {
+        let mut known = self.0.lock();
+        if known.len() == MAX_REMEMBERED {
+            known.clear();
+        }
+        known.insert(root, missing);
+    }
+}
 
 impl Kubo {
     /// See [`Ipfs::inspect_dag`].
     pub(super) async fn read_dag(&self, root: &Cid, mode: PinMode) -> Result<StoredDag> {
         if !self.serves_its_blocks().await? {
-            return Ok(StoredDag::Unverifiable);
+            return Ok(StoredDag::Unusable);
+        }
+        let known = self.missing.0.lock().get(root).copied();
+        if let (Some(missing), PinMode::Recursive) = (known, mode) {
+            if self.read_if_available(&missing).await == Ok(None) {
+                return Ok(StoredDag::Incomplete);
+            }
         }
         let mut walk = DagWalk::new();
         walk.begin(*root);
-        let (mut found, mut failed_read) = (StoredDag::Whole, None);
+        let (mut found, mut failed_read) = (StoredDag::MayBeWhole, None);
         while let Some(cid) = walk.next_unvisited() {
-            // Kubo answers with an error for such a CID, although it cannot have the block.
-            if !hash::is_trusted(cid.hash()) && !hash::is_long_blake3(cid.hash()) {
-                found = StoredDag::Unverifiable;
-                continue;
-            }
-            let decoded = self.read_verified(&cid, false).await.and_then(|block| match mode {
-                PinMode::Recursive => walk.arrived(&cid, &block),
-                PinMode::Direct => links_of(&cid, &block).map(drop),
-            });
-            match decoded {
-                Ok(()) => {}
-                Err(error) if error.kind() == Kind::NotFound => return Ok(StoredDag::Incomplete),
+            match self.read_if_available(&cid).await {
+                // Kubo may be able to follow links that pinfold cannot.
+                Ok(Some(block)) if mode == PinMode::Recursive => _ = walk.arrived(&cid, &block),
+                Ok(Some(_)) => {}
+                Ok(None) => {
+                    if cid != *root {
+                        self.missing.remember(*root, cid);
+                    }
+                    return Ok(StoredDag::Incomplete);
+                }
                 Err(error) if error.kind() == Kind::Ipfs || error.message().contains(IO_ERROR) => {
                     failed_read.get_or_insert(error);
                 }
-                Err(error) if is_unsupported(&error) => found = StoredDag::Unverifiable,
+                Err(error) if error.kind() == Kind::Corrupt => found = StoredDag::Unusable,
+                Err(error) if is_unsupported(&error) => {}
                 Err(error) => return Err(error),
             }
         }
         failed_read.map_or(Ok(found), Err)
+    }
+
+    /// `None` if the daemon lacks the block, or would never pin it: because of its hash, or because of a denylist.
+    async fn read_if_available(&self, cid: &Cid) -> Result<Option<Bytes>> {
+        let is_trusted = hash::is_trusted(cid.hash()) || hash::is_long_blake3(cid.hash());
+        match self.read_verified(cid, false).await {
+            Err(error) if error.kind() == Kind::NotFound || is_denied(&error) => Ok(None),
+            Err(error) if error.kind() == Kind::Ipfs && !is_trusted => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     /// See [`Ipfs::has_unpinned_blocks`].
@@ -57,11 +91,10 @@ impl Kubo {
             if pin == IpfsPin::Recursive {
                 continue;
             }
-            match self.read_verified(&cid, false).await {
-                Err(error) if error.kind() == Kind::NotFound => {}
-                Err(error) => return Err(error),
-                Ok(block) if pin == IpfsPin::Direct => walk.arrived(&cid, &block)?,
-                Ok(_) => without_pin.push(cid),
+            match self.read_if_available(&cid).await? {
+                None => {}
+                Some(block) if pin == IpfsPin::Direct => walk.arrived(&cid, &block)?,
+                Some(_) => without_pin.push(cid),
             }
             if without_pin.len() == BLOCKS_PER_SEARCH
                 && !self.are_below_pins(&std::mem::take(&mut without_pin)).await?

@@ -4,6 +4,7 @@
 //! asks here first ([`WantedContent`]). It must never use a state that may lack what a majority has
 //! acknowledged, or miss content that was unpinned before the collection was requested.
 
+use super::waiting_pins::WaitingPins;
 use super::PinService;
 use crate::placement::leftovers::Deletion;
 use crate::placement::repin::CollectionGuard;
@@ -14,9 +15,7 @@ use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::{
-    FilePage, IpfsPin, LocalPinOutcome, ReleaseGuard, StoredDag, WantedContent, WantedRoot, WantedWhere,
-};
+use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use pinfold_state::private_garbage::last_private_garbage;
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
 use pinfold_tracker::{plan, StatusFilter};
@@ -31,11 +30,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a collection waits for one that is running.
 const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pins that an IPFS daemon is asked for at once, before it collects.
-const PINS_AT_ONCE: usize = 8;
-/// How often a daemon is asked to pin content that it has in full. A read may have failed only the first time.
-const PIN_ATTEMPTS: usize = 2;
+pub(super) const PINS_AT_ONCE: usize = 8;
 /// Statuses that are read in one go.
-const PAGE: usize = 500;
+pub(super) const PAGE: usize = 500;
 /// How long a collection waits for other boards to verify their copies. An upload may be waiting for it.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -166,13 +163,14 @@ impl PinService {
                 )
             })
         };
-        // The check can take hours, so it neither precedes a certain refusal nor holds up uploads.
+        // These two steps can take hours, so they neither precede a certain refusal nor hold up uploads.
         drop(take_turn()?);
         self.check_links().await?;
+        self.pin_what_is_here(WaitingPins::PlainFetches).await?;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
         let turn = take_turn()?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
-        self.pin_what_is_here().await?;
+        self.pin_what_is_here(WaitingPins::All).await?;
         self.check_no_last_copies().await?;
         let removed = self.local.ipfs.gc().await?;
         Ok(removed.inspect(move |_| _ = &turn).boxed())
@@ -226,79 +224,6 @@ impl PinService {
         Ok(())
     }
 
-    /// Has the IPFS daemon pin every pending or failed pin whose content it already has in full. These may be
-    /// the only copies, and may be far back in the queue.
-    async fn pin_what_is_here(&self) -> Result<()> {
-        let filter = StatusFilter::parse("pin_queued,pinning,pin_error,unexpectedly_unpinned")?;
-        let mut rows = self.local.tracker().rows(filter);
-        loop {
-            let (reader, page) = runtime::unblock(move || {
-                let page = rows.next_page(PAGE);
-                (rows, page)
-            })
-            .await;
-            rows = reader;
-            let Some(page) = page? else { return Ok(()) };
-            let cids = page.iter().filter_map(|row| Cid::try_from(row.key.as_slice()).ok());
-            let pins: Vec<_> = cids.map(|cid| self.pin_before_collection(cid)).collect();
-            let pinned: Vec<Result<()>> =
-                futures::stream::iter(pins).buffer_unordered(PINS_AT_ONCE).collect().await;
-            pinned.into_iter().collect::<Result<()>>()?;
-        }
-    }
-
-    /// Pins all of a pin's content if that is here. Otherwise it pins the root of a plain fetch, which may be an upload
-    /// whose links have not arrived.
-    async fn pin_before_collection(&self, cid: Cid) -> Result<()> {
-        let (ipfs, tracker) = (&self.local.ipfs, self.local.tracker());
-        let Some(pin) = self.local.find(&cid)? else { return Ok(()) };
-        let has_direct_pin = ipfs.pin_state(&cid).await? == IpfsPin::Direct;
-        // `check_no_last_copies` guards what this board may have held.
-        if ipfs.is_cluster() || !self.is_plain_fetch(&pin)? {
-            return tracker.pin_if_here(&cid, pin.mode).await.map(drop);
-        }
-        let is_recursive = pin.mode == PinMode::Recursive;
-        // Kubo would wait a whole `pin_timeout` for the missing block, in every collection.
-        if is_recursive
-            && has_direct_pin
-            && ipfs.inspect_dag(&cid, pin.mode).await == Ok(StoredDag::Incomplete)
-        {
-            return Ok(());
-        }
-        if !self.pin_if_whole(&cid, pin.mode).await? && is_recursive {
-            self.pin_if_whole(&cid, PinMode::Direct).await?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether the daemon has made the pin. A failed read or a timeout is an error, since the content may be whole.
-    async fn pin_if_whole(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
-        let mut outcome = LocalPinOutcome::Refused;
-        for _ in 0..PIN_ATTEMPTS {
-            outcome = self.local.tracker().pin_if_here(cid, mode).await?;
-            if outcome == LocalPinOutcome::Pinned {
-                return Ok(true);
-            }
-            let stored = self.local.ipfs.inspect_dag(cid, mode).await.map_err(|error| {
-                Error::conflict(format!(
-                    "nothing was collected, because the IPFS daemon can neither pin nor read {cid} ({error}): check its \
-                     disk and the permissions in its repository, or remove that pin"
-                ))
-            })?;
-            if stored != StoredDag::Whole {
-                return Ok(false);
-            }
-        }
-        if outcome == LocalPinOutcome::TimedOut {
-            return Err(Error::conflict(format!(
-                "nothing was collected, because the IPFS daemon has not pinned {cid} in time, although it has the content: \
-                 try again when it is less busy, or remove that pin"
-            )));
-        }
-        // Kubo refuses some blocks that pinfold can decode, and those must not block all collections.
-        Ok(false)
-    }
-
     /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while
     /// some must stay.
     async fn check_no_last_copies(&self) -> Result<()> {
@@ -332,7 +257,7 @@ impl PinService {
     }
 
     /// A daemon fetches plain pins from the public network, and one that it cannot finish must not block all collections.
-    fn is_plain_fetch(&self, pin: &Pin) -> Result<bool> {
+    pub(super) fn is_plain_fetch(&self, pin: &Pin) -> Result<bool> {
         Ok(pin.is_allocated_to(&self.local.me)
             && !self.local.tree().has_files(&pin.cid)?
             && !self.local.tracker().may_have_had(&pin.cid.to_bytes())?)

@@ -10,7 +10,7 @@
 //! | `parts` | pins that keep the parts of an incomplete upload |
 //! | `status`, `health`, `summary` | what the holders say |
 //! | `unfetched`, `dead` | pins that no board has ever had; listing and removing them |
-//! | `content`, `garbage`, `repos` | the boards' IPFS stores, and their garbage collection |
+//! | `content`, `garbage`, `waiting_pins`, `repos` | the boards' IPFS stores, and their garbage collection |
 //!
 //! Rights are not checked here: APIs pin through `pinfold_files::Files`.
 
@@ -33,6 +33,7 @@ pub mod summary;
 pub mod unfetched;
 pub mod update;
 pub mod versions;
+mod waiting_pins;
 
 pub use dead::UnfetchedRemoval;
 

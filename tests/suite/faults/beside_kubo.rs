@@ -1,14 +1,13 @@
 //! Damage, collections and private files on boards that use a Kubo.
 
 use super::scrub::{add_album, text};
-use crate::support::cluster::cid_of;
 use crate::support::damage::{block_file, overwrite};
 use crate::support::files::becomes;
 use crate::support::logins::open_to_users;
 use crate::support::node_cluster::{Node, NodeCluster};
 use serde_json::json;
 
-fn impatient(count: usize) -> Option<NodeCluster> {
+pub(super) fn impatient(count: usize) -> Option<NodeCluster> {
     NodeCluster::of(count, Node::Kubo, |_, config| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "3s".into()
     })
@@ -134,7 +133,7 @@ fn the_scrub_goes_past_any_block_that_kubo_cannot_read() {
 }
 
 /// Stores a block in the first Kubo, and returns its CID.
-fn put_block(fold: &NodeCluster, content: &str, options: &[&str]) -> String {
+pub(super) fn put_block(fold: &NodeCluster, content: &str, options: &[&str]) -> String {
     let file = fold.cluster.path("block");
     std::fs::write(&file, content).expect("written");
     fold.kubos[0].ok(&[&["block", "put", file.to_str().expect("UTF-8")], options].concat())
@@ -167,115 +166,4 @@ fn an_unsupported_block_hides_no_damage_and_holds_up_no_repair() {
         board.ctl(&["recover", &root]);
         board.wait_status(&root, "pinned", 1);
     }
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn a_collection_spares_an_incomplete_folder_of_which_kubo_has_pinned_only_the_root() {
-    let Some(mut fold) = impatient(1) else { return };
-    let album = add_album(&fold.cluster, &["intact", "lost"]);
-    fold.kubos[0].ok(&["pin", "rm", &album]);
-    std::fs::remove_file(block_file(&fold.kubos[0], text("lost").as_bytes())).unwrap();
-    // A restarted Kubo has forgotten that it had the block.
-    fold.kubos[0].kill();
-    fold.kubos[0].run();
-    fold.kubos[0].ok(&["pin", "add", "--recursive=false", &album]);
-    fold.peer(0).ctl(&["recover", &album]);
-    fold.peer(0).wait_status(&album, "pin_error", 1);
-    fold.peer(0).refuses(&["ipfs", "gc"], "would drop its blocks");
-    assert!(block_file(&fold.kubos[0], text("intact").as_bytes()).exists());
-}
-
-/// Stores a block with these links in the first Kubo, and returns its CID.
-fn put_links(fold: &NodeCluster, links: &[&str]) -> String {
-    let list = json!(Vec::from_iter(links.iter().map(|cid| json!({ "/": cid })))).to_string();
-    put_block(fold, &list, &["--cid-codec=dag-json"])
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn a_direct_pin_that_becomes_recursive_blocks_a_collection_only_if_a_block_would_go() {
-    let Some(fold) = impatient(1) else { return };
-    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let [pinned, direct, first, second] =
-        ["pinned", "direct", "first", "second"].map(|text| put_block(&fold, text, &[]));
-    let only_copy = put_block(&fold, "only copy", &[]);
-    let (other, above) = (put_links(&fold, &[&first, &second]), put_links(&fold, &[&only_copy]));
-    kubo.ok(&["pin", "add", &pinned, &other]);
-    kubo.ok(&["pin", "add", "--recursive=false", &direct, &above]);
-    let dead = cid_of(1);
-    let cases: [(&[&str], bool); 5] = [
-        (&[&dead], true),
-        (&[&dead, &pinned, &direct, &first, &second, "bafkqaaa"], true),
-        (&[&dead, &only_copy], false),
-        (&[&dead, &first, &only_copy, &second], false),
-        (&[&dead, &above], false),
-    ];
-    for (links, collects) in cases {
-        put_block(&fold, "only copy", &[]);
-        let root = put_links(&fold, links);
-        board.runs(&format!(
-            "pin add --mode direct --wait {root}; pin add --no-status --mode recursive {root}"
-        ));
-        board.wait_status(&root, "pin_error", 1);
-        if collects {
-            board.does(&["ipfs", "gc"]);
-        } else {
-            board.refuses(&["ipfs", "gc"], "would drop its blocks");
-        }
-        for cid in links[1..].iter().chain([&root.as_str()]) {
-            kubo.ok(&["--offline", "block", "stat", cid]);
-        }
-        board.does(&["pin", "rm", "--wait", &root]);
-    }
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn a_collection_waits_while_kubo_cannot_read_what_it_is_to_pin() {
-    use std::os::unix::fs::PermissionsExt as _;
-    let Some(mut fold) = impatient(1) else { return };
-    fold.kubos[0].obey_permissions();
-    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let [single, child] = ["single block", "child block"].map(|text| put_block(&fold, text, &[]));
-    let (waiting, whole) = (put_links(&fold, &[&cid_of(1)]), put_links(&fold, &[&child]));
-    let cases = [
-        (&single, "direct", block_file(kubo, b"single block")),
-        (&waiting, "recursive", block_file(kubo, cid_of(1).as_bytes())),
-        (&whole, "recursive", block_file(kubo, b"child block")),
-    ];
-    let permit = |file, mode| std::fs::set_permissions(file, std::fs::Permissions::from_mode(mode)).unwrap();
-    for (cid, mode, file) in &cases {
-        permit(file, 0o000);
-        board.does(&["pin", "add", "--no-status", "--mode", mode, cid]);
-        board.wait_status(cid, "pin_error", 1);
-        board.refuses(&["ipfs", "gc"], &format!("can neither pin nor read {cid}"));
-        permit(file, 0o644);
-    }
-    board.does(&["ipfs", "gc"]);
-    assert!(cases.iter().all(|(_, _, file)| file.exists()));
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn content_that_kubo_can_never_pin_blocks_no_collection() {
-    let Some(fold) = impatient(1) else { return };
-    let board = fold.peer(0);
-    let md5 = "bafk5kaiqpb4hq6dypb4hq6dypb4hq6dypa";
-    let roots = [
-        cid_of(1),
-        put_links(&fold, &[md5]),
-        put_block(&fold, "not JSON", &["--cid-codec=json"]),
-        put_block(&fold, "not CBOR", &["--cid-codec=dag-cbor"]),
-    ];
-    for root in &roots {
-        board.does(&["pin", "add", "--no-status", root]);
-    }
-    for root in &roots {
-        board.wait_status(root, "pin_error", 1);
-    }
-    put_block(&fold, "some garbage", &[]);
-    let garbage = block_file(&fold.kubos[0], b"some garbage");
-    board.does(&["ipfs", "gc"]);
-    assert!(!garbage.exists());
 }

@@ -1,0 +1,188 @@
+//! Garbage collection beside Kubo, while a pin is waiting or incomplete.
+
+use super::beside_kubo::{impatient, put_block};
+use super::scrub::{add_album, text};
+use crate::support::cluster::{cid_of, pinfold};
+use crate::support::damage::block_file;
+use crate::support::disk::SmallDisk;
+use crate::support::files::becomes;
+use crate::support::node_cluster::{Node, NodeCluster};
+use crate::support::proxied::{ipfs, Proxied};
+use serde_json::json;
+use std::process::Stdio;
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_collection_spares_an_incomplete_folder_of_which_kubo_has_pinned_only_the_root() {
+    let Some(mut fold) = impatient(1) else { return };
+    let album = add_album(&fold.cluster, &["intact", "lost"]);
+    fold.kubos[0].ok(&["pin", "rm", &album]);
+    std::fs::remove_file(block_file(&fold.kubos[0], text("lost").as_bytes())).unwrap();
+    // A restarted Kubo has forgotten that it had the block.
+    fold.kubos[0].kill();
+    fold.kubos[0].run();
+    fold.kubos[0].ok(&["pin", "add", "--recursive=false", &album]);
+    fold.peer(0).ctl(&["recover", &album]);
+    fold.peer(0).wait_status(&album, "pin_error", 1);
+    fold.peer(0).refuses(&["ipfs", "gc"], "would drop its blocks");
+    assert!(block_file(&fold.kubos[0], text("intact").as_bytes()).exists());
+}
+
+/// Stores a block with these links in the first Kubo, and returns its CID.
+fn put_links(fold: &NodeCluster, links: &[&str]) -> String {
+    let list = json!(Vec::from_iter(links.iter().map(|cid| json!({ "/": cid })))).to_string();
+    put_block(fold, &list, &["--cid-codec=dag-json"])
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_that_becomes_recursive_blocks_a_collection_only_if_a_block_would_go() {
+    let Some(fold) = impatient(1) else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let [pinned, direct, first, second] =
+        ["pinned", "direct", "first", "second"].map(|text| put_block(&fold, text, &[]));
+    let only_copy = put_block(&fold, "only copy", &[]);
+    let (other, above) = (put_links(&fold, &[&first, &second]), put_links(&fold, &[&only_copy]));
+    kubo.ok(&["pin", "add", &pinned, &other]);
+    kubo.ok(&["pin", "add", "--recursive=false", &direct, &above]);
+    let dead = cid_of(1);
+    let cases: [(&[&str], bool); 5] = [
+        (&[&dead], true),
+        (&[&dead, &pinned, &direct, &first, &second, "bafkqaaa"], true),
+        (&[&dead, &only_copy], false),
+        (&[&dead, &first, &only_copy, &second], false),
+        (&[&dead, &above], false),
+    ];
+    for (links, collects) in cases {
+        put_block(&fold, "only copy", &[]);
+        let root = put_links(&fold, links);
+        board.runs(&format!(
+            "pin add --mode direct --wait {root}; pin add --no-status --mode recursive {root}"
+        ));
+        board.wait_status(&root, "pin_error", 1);
+        if collects {
+            board.does(&["ipfs", "gc"]);
+        } else {
+            board.refuses(&["ipfs", "gc"], "would drop its blocks");
+        }
+        for cid in links[1..].iter().chain([&root.as_str()]) {
+            kubo.ok(&["--offline", "block", "stat", cid]);
+        }
+        board.does(&["pin", "rm", "--wait", &root]);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_collection_waits_while_kubo_cannot_read_what_it_is_to_pin() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let Some(mut fold) = impatient(1) else { return };
+    fold.kubos[0].obey_permissions();
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let [single, child] = ["single block", "child block"].map(|text| put_block(&fold, text, &[]));
+    let (waiting, whole) = (put_links(&fold, &[&cid_of(1)]), put_links(&fold, &[&child]));
+    let cases = [
+        (&single, "direct", block_file(kubo, b"single block")),
+        (&waiting, "recursive", block_file(kubo, cid_of(1).as_bytes())),
+        (&whole, "recursive", block_file(kubo, b"child block")),
+    ];
+    let permit = |file, mode| std::fs::set_permissions(file, std::fs::Permissions::from_mode(mode)).unwrap();
+    for (cid, mode, file) in &cases {
+        permit(file, 0o000);
+        board.does(&["pin", "add", "--no-status", "--mode", mode, cid]);
+        board.wait_status(cid, "pin_error", 1);
+        board.refuses(&["ipfs", "gc"], &format!("can neither pin nor read {cid}"));
+        permit(file, 0o644);
+    }
+    board.does(&["ipfs", "gc"]);
+    assert!(cases.iter().all(|(_, _, file)| file.exists()));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn content_that_kubo_can_never_pin_blocks_no_collection() {
+    let Some(fold) = impatient(1) else { return };
+    let board = fold.peer(0);
+    let md5 = "bafk5kaiqpb4hq6dypb4hq6dypb4hq6dypa";
+    let roots = [
+        cid_of(1),
+        put_links(&fold, &[md5]),
+        put_block(&fold, "not JSON", &["--cid-codec=json"]),
+        put_block(&fold, "not CBOR", &["--cid-codec=dag-cbor"]),
+    ];
+    for root in &roots {
+        board.does(&["pin", "add", "--no-status", root]);
+    }
+    for root in &roots {
+        board.wait_status(root, "pin_error", 1);
+    }
+    put_block(&fold, "some garbage", &[]);
+    let garbage = block_file(&fold.kubos[0], b"some garbage");
+    board.does(&["ipfs", "gc"]);
+    assert!(!garbage.exists());
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_denylist_blocks_neither_a_collection_nor_an_unpin() {
+    let Some(mut fold) = impatient(1) else { return };
+    let (denied, lists) = (cid_of(1), fold.kubos[0].folder().join("denylists"));
+    fold.kubos[0].kill();
+    std::fs::create_dir_all(&lists).unwrap();
+    std::fs::write(lists.join("own.deny"), format!("/ipfs/{denied}\n")).unwrap();
+    fold.kubos[0].run();
+    let (board, above) = (fold.peer(0), put_links(&fold, &[&denied]));
+    for cid in [&denied, &above] {
+        board.does(&["pin", "add", "--no-status", cid]);
+    }
+    assert!(board.wait_status(&denied, "pin_error", 1).to_string().contains("is blocked"));
+    board.wait_status(&above, "pin_error", 1);
+    board.does(&["ipfs", "gc"]);
+    assert!(fold.kubos[0].has_pinned(&above, "direct"));
+    board.does(&["pin", "rm", "--no-status", &denied]);
+    board.wait_status(&denied, "unpinned", 1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn nothing_that_was_put_is_collected_if_kubo_has_no_room_for_pins() {
+    let Some(mut fold) = Proxied::of(1) else { return };
+    let (at, pins) = (fold.cluster.path("small"), fold.kubos[0].folder().join("datastore"));
+    let Some(disk) = SmallDisk::mount(&at, 4) else { return };
+    fold.kubos[0].kill();
+    std::fs::remove_dir_all(&pins).unwrap();
+    std::os::unix::fs::symlink(&at, &pins).unwrap();
+    fold.kubos[0].run();
+    disk.fill_to(0);
+    let (board, file) = (fold.peer(0), fold.cluster.path("block"));
+    let put = |number: u32| {
+        std::fs::write(&file, format!("block number {number}")).unwrap();
+        let output = ipfs(board, &["block", "put", "--pin", file.to_str().unwrap()]).output().unwrap();
+        (!output.status.success()).then(|| (number, String::from_utf8_lossy(&output.stderr).into_owned()))
+    };
+    // Kubo's journal has room for some pins in its last page.
+    let (number, refusal) = (0..100).find_map(put).expect("a refusal");
+    assert!(refusal.contains("restart Kubo"), "{refusal}");
+    board.refuses(&["ipfs", "gc"], "no room for its pin");
+    disk.make_room();
+    fold.kubos[0].kill();
+    fold.kubos[0].run();
+    becomes(true, || fold.peer(0).ctl(&["ipfs", "gc"]).status.success());
+    assert!(block_file(&fold.kubos[0], format!("block number {number}").as_bytes()).exists());
+    fold.kubos[0].kill();
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn uploads_go_on_while_a_collection_waits_for_a_partly_dead_pin() {
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
+    let board = fold.peer(0);
+    board.does(&["pin", "add", "--no-status", &put_links(&fold, &[&cid_of(1)])]);
+    let mut collection = pinfold();
+    collection.args(["-c", board.path(), "ipfs", "gc"]).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut collection = collection.spawn().expect("pinfold starts");
+    let is_local_pin = |call: &str| call.contains("pin/add") && call.contains("offline=true");
+    becomes(true, || fold.kubos[0].ok(&["diag", "cmds", "--verbose"]).lines().any(is_local_pin));
+    board.put("meanwhile", "an upload");
+    collection.kill().and_then(|()| collection.wait()).expect("ended");
+}
