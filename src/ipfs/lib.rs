@@ -201,8 +201,8 @@ pub enum LocalPinOutcome {
     Refused,
     /// Kubo waits for a collection to end, and for a missing block below the root.
     TimedOut,
-    /// Once its disk has been full, Kubo may store blocks again, but no pins until it is restarted.
-    DiskFull,
+    /// Kubo's disk is full or has failed. After one failed write, Kubo may store blocks, but no pins until it is restarted.
+    DiskError,
 }
 
 /// What [`Ipfs::inspect_dag`] has found.

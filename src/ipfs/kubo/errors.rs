@@ -54,6 +54,22 @@ pub(super) fn is_denied(error: &Error) -> bool {
     error.message().contains("is blocked and cannot be provided")
 }
 
+/// Whether a call has failed because of Kubo's disk. Go begins such an error with the operation and the path.
+pub(super) fn is_disk_error(error: &Error) -> bool {
+    const SIGNS: [&str; 9] = [
+        "open /",
+        "read /",
+        "write /",
+        "sync /",
+        "leveldb",
+        IO_ERROR,
+        "read-only file system",
+        "permission denied",
+        "too many open files",
+    ];
+    error.kind() == Kind::Full || SIGNS.iter().any(|sign| error.message().contains(sign))
+}
+
 /// Converts an error message from a daemon that understood the call.
 pub(super) fn refusal(shown: &str, path: &str, status: u16, words: &str) -> Error {
     let says = |any: &[&str]| any.iter().any(|part| words.contains(part));

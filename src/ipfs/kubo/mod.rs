@@ -456,7 +456,7 @@ impl Ipfs for Kubo {
             Ok(()) => Ok(LocalPinOutcome::Pinned),
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             Err(error) if error.kind() == Kind::Timeout => Ok(LocalPinOutcome::TimedOut),
-            Err(error) if error.kind() == Kind::Full => Ok(LocalPinOutcome::DiskFull),
+            Err(error) if errors::is_disk_error(&error) => Ok(LocalPinOutcome::DiskError),
             Err(_) => Ok(LocalPinOutcome::Refused),
         }
     }

@@ -326,6 +326,12 @@ fn a_local_pin_that_waits_in_vain_differs_from_a_refused_one() {
     assert_eq!(pin(ScriptedReply::Nothing), Ok(LocalPinOutcome::TimedOut));
     let refusal = ScriptedReply::Status(500, r#"{"Message":"not found locally"}"#.into());
     assert_eq!(pin(refusal), Ok(LocalPinOutcome::Refused));
+    for cause in
+        ["no space left on device", "write /repo/datastore/1.log: file too large", "input/output error"]
+    {
+        let failure = ScriptedReply::Status(500, format!(r#"{{"Message":"pin: {cause}"}}"#));
+        assert_eq!(pin(failure), Ok(LocalPinOutcome::DiskError), "{cause}");
+    }
 }
 
 #[test]

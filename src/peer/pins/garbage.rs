@@ -4,7 +4,7 @@
 //! asks here first ([`WantedContent`]). It must never use a state that may lack what a majority has
 //! acknowledged, or miss content that was unpinned before the collection was requested.
 
-use super::waiting_pins::WaitingPins;
+use super::waiting_pins::{PinsAtRisk, WaitingPins};
 use super::PinService;
 use crate::placement::leftovers::Deletion;
 use crate::placement::repin::CollectionGuard;
@@ -163,15 +163,16 @@ impl PinService {
                 )
             })
         };
-        // These two steps can take hours, so they neither precede a certain refusal nor hold up uploads.
+        // These steps can take hours, so they neither precede a certain refusal nor hold up uploads.
         drop(take_turn()?);
         self.check_links().await?;
-        self.pin_what_is_here(WaitingPins::PlainFetches).await?;
+        self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
+        let mut risks = PinsAtRisk::new();
+        self.pin_what_is_here(WaitingPins::PlainFetches, &mut risks).await?;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
         let turn = take_turn()?;
-        self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
-        self.pin_what_is_here(WaitingPins::All).await?;
-        self.check_no_last_copies().await?;
+        self.pin_what_is_here(WaitingPins::All, &mut risks).await?;
+        self.check_no_last_copies(&risks).await?;
         let removed = self.local.ipfs.gc().await?;
         Ok(removed.inspect(move |_| _ = &turn).boxed())
     }
@@ -226,13 +227,18 @@ impl PinService {
 
     /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while
     /// some must stay.
-    async fn check_no_last_copies(&self) -> Result<()> {
+    async fn check_no_last_copies(&self, risks: &PinsAtRisk) -> Result<()> {
         let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
         let mut pages = self.local.pages_of_pins(PAGE, |pins| pins);
         let mut last_copy = None;
         while let Some(pins) = pages.try_next().await? {
             let checks = pins.into_iter().map(|pin| async move {
-                Ok::<_, Error>(self.daemon_would_drop(&pin).await?.then_some(pin.cid))
+                let would_drop = if risks.contains_key(&pin.cid) {
+                    !plan::covers(self.local.ipfs.pin_state(&pin.cid).await?, pin.mode, None)
+                } else {
+                    self.daemon_would_drop(&pin).await?
+                };
+                Ok::<_, Error>(would_drop.then_some(pin.cid))
             });
             let found: Vec<_> =
                 futures::stream::iter(checks).buffer_unordered(PINS_AT_ONCE).try_collect().await?;
@@ -247,6 +253,9 @@ impl PinService {
             last_copy = last_copy.or(cids.into_iter().find(|cid| !releasable.contains(cid)));
         }
         if let Some(cid) = last_copy {
+            if let Some(refusal) = risks.get(&cid) {
+                return Err(refusal.clone());
+            }
             return Err(Error::conflict(here(format!(
                 "nothing was collected, because the IPFS daemon would drop its blocks of {cid}, which no other board has \
                  verified yet: try again later, or remove what `pinfold ls --lost` lists"

@@ -255,6 +255,6 @@ fn nothing_is_collected_if_pinning_stored_content_times_out() {
     peer.start(&["daemon"]);
     peer.json("POST", &format!("/pins/{EMPTY_BLOCK}"));
     pin_error(&peer, EMPTY_BLOCK);
-    peer.refuses(&["ipfs", "gc"], "although it has the content");
+    peer.refuses(&["ipfs", "gc"], "although it may have the content");
     assert!(daemon.asked("repo/gc").is_empty());
 }

@@ -6,9 +6,11 @@ use crate::support::cluster::{cid_of, pinfold};
 use crate::support::damage::block_file;
 use crate::support::disk::SmallDisk;
 use crate::support::files::becomes;
+use crate::support::kubo::KuboDaemon;
 use crate::support::node_cluster::{Node, NodeCluster};
 use crate::support::proxied::{ipfs, Proxied};
 use serde_json::json;
+use std::path::Path;
 use std::process::Stdio;
 
 #[test]
@@ -143,32 +145,61 @@ fn a_denylist_blocks_neither_a_collection_nor_an_unpin() {
     board.wait_status(&denied, "unpinned", 1);
 }
 
+/// Moves Kubo's database of pins, which must be empty, to a full disk.
+fn fill_pin_disk(kubo: &mut KuboDaemon, at: &Path) -> Option<SmallDisk> {
+    let (disk, pins) = (SmallDisk::mount(at, 4)?, kubo.folder().join("datastore"));
+    kubo.kill();
+    std::fs::remove_dir_all(&pins).expect("removed");
+    std::os::unix::fs::symlink(at, &pins).expect("linked");
+    kubo.run();
+    disk.fill_to(0);
+    Some(disk)
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_full_kubo_collects_what_another_board_has_verified() {
+    let Some(mut fold) = impatient(2) else { return };
+    let Some(_disk) = fill_pin_disk(&mut fold.kubos[0], &fold.cluster.path("small")) else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let filler = |number| put_block(&fold, &format!("filler {number}"), &[]);
+    assert!((0..100).any(|number| !kubo.output(&["pin", "add", &filler(number)]).status.success()));
+    let cid = fold.kubos[1].add(b"on both boards", &["--pin=false"]);
+    assert_eq!(kubo.add(b"on both boards", &["--pin=false"]), cid);
+    board.does(&["pin", "add", "--no-status", &cid]);
+    board.wait_status(&cid, "pinned", 1);
+    board.wait_status(&cid, "pin_error", 1);
+    put_block(&fold, "some garbage", &[]);
+    let garbage = block_file(kubo, b"some garbage");
+    board.does(&["ipfs", "gc", "--local"]);
+    assert!(!garbage.exists());
+    fold.kubos[0].kill();
+}
+
 #[test]
 #[ignore = "slow: CPU time"]
 fn nothing_that_was_put_is_collected_if_kubo_has_no_room_for_pins() {
     let Some(mut fold) = Proxied::of(1) else { return };
-    let (at, pins) = (fold.cluster.path("small"), fold.kubos[0].folder().join("datastore"));
-    let Some(disk) = SmallDisk::mount(&at, 4) else { return };
-    fold.kubos[0].kill();
-    std::fs::remove_dir_all(&pins).unwrap();
-    std::os::unix::fs::symlink(&at, &pins).unwrap();
-    fold.kubos[0].run();
-    disk.fill_to(0);
+    let Some(disk) = fill_pin_disk(&mut fold.kubos[0], &fold.cluster.path("small")) else { return };
     let (board, file) = (fold.peer(0), fold.cluster.path("block"));
     let put = |number: u32| {
-        std::fs::write(&file, format!("block number {number}")).unwrap();
+        std::fs::write(&file, format!("block number {number}.")).unwrap();
         let output = ipfs(board, &["block", "put", "--pin", file.to_str().unwrap()]).output().unwrap();
         (!output.status.success()).then(|| (number, String::from_utf8_lossy(&output.stderr).into_owned()))
     };
     // Kubo's journal has room for some pins in its last page.
-    let (number, refusal) = (0..100).find_map(put).expect("a refusal");
+    let (first, _) = (0..100).find_map(put).expect("a refusal");
+    // The first failure may come after the pin itself is written.
+    let (last, refusal) = put(first + 1).expect("another refusal");
     assert!(refusal.contains("restart Kubo"), "{refusal}");
-    board.refuses(&["ipfs", "gc"], "no room for its pin");
+    board.refuses(&["ipfs", "gc"], "nothing was collected");
     disk.make_room();
     fold.kubos[0].kill();
     fold.kubos[0].run();
     becomes(true, || fold.peer(0).ctl(&["ipfs", "gc"]).status.success());
-    assert!(block_file(&fold.kubos[0], format!("block number {number}").as_bytes()).exists());
+    for number in 0..=last {
+        assert!(block_file(&fold.kubos[0], format!("block number {number}.").as_bytes()).exists());
+    }
     fold.kubos[0].kill();
 }
 

@@ -62,14 +62,11 @@ impl FileService {
             LocalPinOutcome::Pinned => true,
             // A collection may still be on its way to these blocks.
             LocalPinOutcome::TimedOut => false,
-            LocalPinOutcome::DiskFull => {
-                return Err(Error::new(
-                    Kind::Full,
-                    format!(
-                        "the cluster has pinned {cid}, but Kubo has not, because its disk is or was full: free some space \
-                         there, restart Kubo, and upload it again"
-                    ),
-                ));
+            LocalPinOutcome::DiskError => {
+                return Err(Error::ipfs(format!(
+                    "the cluster has pinned {cid}, but Kubo has not, because its disk is or was full or failing: check that \
+                     disk, restart Kubo, and upload it again"
+                )));
             }
             // If Kubo has had another reason, the pin's status shows it.
             LocalPinOutcome::Refused => match ipfs.verify(cid, mode).await {
