@@ -50,7 +50,7 @@ pub(super) const IO_ERROR: &str = "input/output error";
 const UNREADABLE: [&str; 2] = ["different hash than requested", IO_ERROR];
 
 /// Whether Kubo has refused a call because a denylist has its CID.
-pub(super) fn is_denied(error: &Error) -> bool {
+pub fn is_denied(error: &Error) -> bool {
     error.message().contains("is blocked and cannot be provided")
 }
 

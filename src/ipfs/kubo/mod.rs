@@ -61,6 +61,7 @@ use answers::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
+pub use errors::is_denied;
 use futures::stream::{self, BoxStream, StreamExt};
 pub use http::COMPOSITE;
 use http::{arg, Client, JsonLines};
@@ -180,7 +181,7 @@ impl Kubo {
         match search(path, MAX_LINES_PER_CID).await {
             Err(error) if error.message().trim_end().ends_with("not pinned") => Ok(None),
             // Kubo answers no question about such a CID, but lists it among all pins.
-            Err(error) if errors::is_denied(&error) => {
+            Err(error) if is_denied(&error) => {
                 Box::pin(search(format!("pin/ls?type={kind}&stream=true"), u64::MAX)).await
             }
             other => other,
@@ -532,9 +533,7 @@ impl Ipfs for Kubo {
             {
                 Ok(())
             }
-            Err(error) if errors::is_denied(&error) && self.pin_state(cid).await? == IpfsPin::Unpinned => {
-                Ok(())
-            }
+            Err(error) if is_denied(&error) && self.pin_state(cid).await? == IpfsPin::Unpinned => Ok(()),
             other => other,
         }
     }

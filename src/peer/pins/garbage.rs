@@ -15,6 +15,7 @@ use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_ipfs::kubo::is_denied;
 use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use pinfold_state::private_garbage::last_private_garbage;
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
@@ -27,7 +28,7 @@ use std::time::{Duration, Instant};
 /// How long a collection waits for the node to finish pending unpins, and for Kubo to finish new pins.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a collection waits for one that is running.
+/// How long a collection waits for one that is running, or for an upload that began after it.
 const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pins that an IPFS daemon is asked for at once, before it collects.
 pub(super) const PINS_AT_ONCE: usize = 8;
@@ -170,7 +171,14 @@ impl PinService {
         let mut risks = PinsAtRisk::new();
         self.pin_what_is_here(WaitingPins::PlainFetches, &mut risks).await?;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
-        let turn = take_turn()?;
+        let deadline = Instant::now() + TURN_TIMEOUT;
+        let turn = loop {
+            match take_turn() {
+                // An upload that has begun since the first try.
+                Err(_) if Instant::now() < deadline => runtime::sleep(POLL_INTERVAL).await,
+                taken => break taken?,
+            }
+        };
         self.pin_what_is_here(WaitingPins::All, &mut risks).await?;
         self.check_no_last_copies(&risks).await?;
         let removed = self.local.ipfs.gc().await?;
@@ -282,6 +290,8 @@ impl PinService {
         }
         let has_part = match self.placement.has_part_of(pin.cid).await {
             Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Timeout) => return Err(error),
+            // Kubo cannot pin such a root, and does not even say whether it has that block.
+            Err(error) if is_denied(&error) && !local.tree().has_files(&pin.cid)? => false,
             // A nested cluster acting as the daemon serves no blocks, and has its own guard.
             Err(_) => local.ipfs.serves_blocks().await?,
             Ok(has_part) => has_part,

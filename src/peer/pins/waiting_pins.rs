@@ -39,8 +39,8 @@ enum PinAttempt {
 
 fn refusal(cause: &str, remedy: &str) -> Error {
     Error::conflict(format!(
-        "nothing was collected, because the IPFS daemon {cause}, and no other board has verified a copy: {remedy}, or remove \
-         that pin"
+        "nothing was collected, because the IPFS daemon {cause}, and no other board has verified a copy yet: try again later \
+         if another board has one; otherwise {remedy}, or remove that pin"
     ))
 }
 
@@ -137,7 +137,7 @@ impl PinService {
             LocalPinOutcome::Refused => PinAttempt::Impossible,
             LocalPinOutcome::TimedOut => PinAttempt::AtRisk(refusal(
                 &format!("has not pinned {cid} in time, although it may have the content"),
-                "try again when it is less busy",
+                "wait until the daemon is less busy",
             )),
             LocalPinOutcome::DiskError => PinAttempt::Unwritten(refusal(
                 &format!("has the content of {cid}, but cannot write its pin"),

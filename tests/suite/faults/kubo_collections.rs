@@ -2,7 +2,7 @@
 
 use super::beside_kubo::{impatient, put_block};
 use super::scrub::{add_album, text};
-use crate::support::cluster::{cid_of, pinfold};
+use crate::support::cluster::{cid_of, ok, pinfold};
 use crate::support::damage::block_file;
 use crate::support::disk::SmallDisk;
 use crate::support::files::becomes;
@@ -10,6 +10,7 @@ use crate::support::kubo::KuboDaemon;
 use crate::support::node_cluster::{Node, NodeCluster};
 use crate::support::proxied::{ipfs, Proxied};
 use serde_json::json;
+use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -127,22 +128,25 @@ fn content_that_kubo_can_never_pin_blocks_no_collection() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_denylist_blocks_neither_a_collection_nor_an_unpin() {
-    let Some(mut fold) = impatient(1) else { return };
-    let (denied, lists) = (cid_of(1), fold.kubos[0].folder().join("denylists"));
-    fold.kubos[0].kill();
-    std::fs::create_dir_all(&lists).unwrap();
-    std::fs::write(lists.join("own.deny"), format!("/ipfs/{denied}\n")).unwrap();
-    fold.kubos[0].run();
+    let Some(mut fold) = impatient(2) else { return };
+    let denied = cid_of(1);
+    for kubo in &mut fold.kubos {
+        let lists = kubo.folder().join("denylists");
+        kubo.kill();
+        std::fs::create_dir_all(&lists).unwrap();
+        std::fs::write(lists.join("own.deny"), format!("/ipfs/{denied}\n")).unwrap();
+        kubo.run();
+    }
     let (board, above) = (fold.peer(0), put_links(&fold, &[&denied]));
     for cid in [&denied, &above] {
-        board.does(&["pin", "add", "--no-status", cid]);
+        board.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", board.id()));
     }
     assert!(board.wait_status(&denied, "pin_error", 1).to_string().contains("is blocked"));
     board.wait_status(&above, "pin_error", 1);
     board.does(&["ipfs", "gc"]);
     assert!(fold.kubos[0].has_pinned(&above, "direct"));
     board.does(&["pin", "rm", "--no-status", &denied]);
-    board.wait_status(&denied, "unpinned", 1);
+    board.wait_status(&denied, "unpinned", 2);
 }
 
 /// Moves Kubo's database of pins, which must be empty, to a full disk.
@@ -203,6 +207,11 @@ fn nothing_that_was_put_is_collected_if_kubo_has_no_room_for_pins() {
     fold.kubos[0].kill();
 }
 
+fn is_pinning_for_collection(kubo: &KuboDaemon) -> bool {
+    let calls = kubo.ok(&["diag", "cmds", "--verbose"]);
+    calls.lines().any(|call| call.contains("pin/add") && call.contains("offline=true"))
+}
+
 #[test]
 #[ignore = "slow: CPU time"]
 fn uploads_go_on_while_a_collection_waits_for_a_partly_dead_pin() {
@@ -212,8 +221,35 @@ fn uploads_go_on_while_a_collection_waits_for_a_partly_dead_pin() {
     let mut collection = pinfold();
     collection.args(["-c", board.path(), "ipfs", "gc"]).stdout(Stdio::null()).stderr(Stdio::null());
     let mut collection = collection.spawn().expect("pinfold starts");
-    let is_local_pin = |call: &str| call.contains("pin/add") && call.contains("offline=true");
-    becomes(true, || fold.kubos[0].ok(&["diag", "cmds", "--verbose"]).lines().any(is_local_pin));
+    becomes(true, || is_pinning_for_collection(&fold.kubos[0]));
     board.put("meanwhile", "an upload");
     collection.kill().and_then(|()| collection.wait()).expect("ended");
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_waits_for_an_upload_that_began_after_it() {
+    let Some(fold) = Proxied::with(1, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "5s".into();
+    }) else {
+        return;
+    };
+    let (board, kubo, file) = (fold.peer(0), &fold.kubos[0], fold.cluster.path("links"));
+    std::fs::write(&file, json!([{ "/": cid_of(1) }]).to_string()).unwrap();
+    let root = kubo.ok(&["dag", "put", file.to_str().unwrap()]);
+    board.does(&["pin", "add", "--no-status", &root]);
+    board.wait_status(&root, "pin_error", 1);
+    std::thread::scope(|scope| {
+        let collection = scope.spawn(|| board.does(&["ipfs", "gc"]));
+        becomes(true, || is_pinning_for_collection(kubo));
+        let mut upload =
+            ipfs(board, &["add", "-Q"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        upload.stdin.as_ref().unwrap().write_all(&vec![7; 1 << 20]).unwrap();
+        // The collection's first pass ends with this pin.
+        becomes(true, || kubo.has_pinned(&root, "direct"));
+        drop(upload.stdin.take());
+        let cid = ok(upload.wait_with_output().unwrap());
+        collection.join().unwrap();
+        assert_eq!(kubo.output(&["--offline", "cat", cid.trim()]).stdout.len(), 1 << 20);
+    });
 }
