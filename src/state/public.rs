@@ -14,7 +14,7 @@ use super::codec::{check_cid, FORMAT_8};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::Fingerprint;
 use super::transaction::{ApplyError, ApplyResult, Transaction};
-use super::tree::{hidden_garbage, EntryId, Lookup as _, StoredCid};
+use super::tree::{hidden_garbage, mark_next_pins, EntryId, Lookup as _, StoredCid};
 use super::{version, Event, Outcome, Pin, PinMode};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};
@@ -276,7 +276,10 @@ impl CommandFamily for PublicChange {
 
     fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         if let PublicChange::MarkPin(cid, on) = self {
-            return Ok((Outcome::Done, vec![mark_pin(txn, &cid.0, on)?, Event::TrustChanged]));
+            let mut events = vec![mark_pin(txn, &cid.0, on)?];
+            events.extend(mark_next_pins(txn, &cid.0)?);
+            events.push(Event::TrustChanged);
+            return Ok((Outcome::Done, events));
         }
         if let PublicChange::Seen { name, sequence, reset } = self {
             followed::note(txn, name, sequence, reset)?;

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 36;
+pub const SPOKEN: u16 = 37;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -154,9 +154,12 @@ pub const ENDING_REFUSALS: u16 = 35;
 /// public one that has ended.
 pub const CHANGED_FOLDERS: u16 = 36;
 
+/// From this version on, the files of a pruned folder keep their private mark when another pin of that folder takes over.
+pub const PRUNED_MARKS: u16 = 37;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 36] = [
+const RELEASES: [((u64, u64), u16); 37] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -193,6 +196,7 @@ const RELEASES: [((u64, u64), u16); 36] = [
     ((0, 41), HIDDEN_PREVIEWS),
     ((0, 42), ENDING_REFUSALS),
     ((0, 43), CHANGED_FOLDERS),
+    ((0, 44), PRUNED_MARKS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -365,8 +369,9 @@ mod tests {
             ("0.42.0", 35),
             ("0.42.1", 35),
             ("0.43.0", 36),
-            ("0.99.0+git", 36),
-            ("7.0.0", 36),
+            ("0.44.0", 37),
+            ("0.99.0+git", 37),
+            ("7.0.0", 37),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

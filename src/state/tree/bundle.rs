@@ -4,10 +4,12 @@
 //! permanently, a pin of the remaining content takes over, and one row maps the old CID to it.
 
 use super::apply::{changed, refuse, TreeEditor};
-use super::{rows, EntryId, LeaderNote, Lookup, StoredCid};
+use super::{has_private_mark, rows, EntryId, LeaderNote, Lookup, StoredCid};
+use crate::claims::Claims;
 use crate::codec::{check_cid, FORMAT_9};
 use crate::store::record;
-use crate::transaction::ApplyResult;
+use crate::transaction::{ApplyResult, Transaction};
+use crate::{version, Event};
 use cid::Cid;
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
@@ -40,6 +42,28 @@ pub fn split_folders(state: &impl Lookup, cid: &Cid) -> Result<Vec<EntryId>> {
     let rows = state.rows(rows::SPLIT, b"", usize::MAX)?;
     let wanted = cid.to_bytes();
     rows.iter().filter(|(_, row)| *row == wanted).map(|(key, _)| Ok(rows::split_id(key)?.0)).collect()
+}
+
+fn is_private(txn: &mut Transaction, pin: &Cid) -> Result<bool> {
+    let record = txn.pin(pin)?;
+    has_private_mark(&*txn, record.as_ref())
+}
+
+/// Passes the private mark of a pin on to the pruned pins that are about to replace it.
+pub(crate) fn mark_next_pins(txn: &mut Transaction, pin: &Cid) -> ApplyResult<Vec<Event>> {
+    let mut events = Vec::new();
+    if !txn.speaks(version::PRUNED_MARKS)? || !is_private(txn, pin)? {
+        return Ok(events);
+    }
+    for keeper in txn.keepers(pin)? {
+        let Some(next) = txn.bundle(&keeper)?.next.filter(|next| next.0 != *pin) else { continue };
+        let Some(mut claims) = Claims::load(txn, &next.0)? else { continue };
+        if let Some(files) = claims.shares.files.as_mut().filter(|files| files.public.is_none()) {
+            files.public = Some(false);
+            events.push(claims.store(txn)?);
+        }
+    }
+    Ok(events)
 }
 
 impl Bundle {
@@ -85,7 +109,16 @@ impl TreeEditor<'_> {
         if is_outdated || self.txn.bundle(keeper)? != *from || self.txn.pin(&to.pin.0)?.is_none() {
             return refuse(changed());
         }
+        // The mark may be newer than the next pin.
+        let events = mark_next_pins(self.txn, &from.pin.0)?;
+        self.events.extend(events.into_iter().flat_map(|event| [event, Event::TrustChanged]));
         Ok(self.set_bundle(keeper, to)?)
+    }
+
+    /// Whether a keeper's entries are in a pruned pin with a private mark, which they must not lose in [`Self::unbundle`].
+    pub(super) fn has_private_bundle(&mut self, keeper: &Cid) -> Result<bool> {
+        let pruned = self.txn.bundle(keeper)?.pin.0;
+        Ok(pruned != *keeper && self.txn.speaks(version::PRUNED_MARKS)? && is_private(self.txn, &pruned)?)
     }
 
     /// Cancels a pending replacement, because a new entry may need content that the next pin lacks.

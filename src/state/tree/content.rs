@@ -132,8 +132,11 @@ impl TreeEditor<'_> {
     }
 
     /// The holders of `new` have the content, so they are added to the existing holders, which may be gone.
-    fn claim_for_files(&mut self, new: Pin) -> ApplyResult<()> {
+    fn claim_for_files(&mut self, mut new: Pin) -> ApplyResult<()> {
         self.announced.insert(new.cid);
+        if new.mark().is_none() && self.has_private_bundle(&new.cid)? {
+            new.set_mark(Some(false));
+        }
         self.unbundle(&new.cid)?;
         let Some(mut claims) = Claims::load(self.txn, &new.cid)? else {
             let pin = Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new };

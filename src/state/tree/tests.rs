@@ -3,6 +3,7 @@ mod direct_pins;
 mod export;
 mod hidden_garbage;
 mod pin_readers;
+mod pruned_marks;
 mod unfinished_folders;
 
 use super::transfer::records_in;

@@ -103,3 +103,21 @@ fn the_leftover_of_a_private_file_is_private() {
     };
     becomes([Some(false), Some(true)], || [&common, &cid].map(is_private));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn adding_a_pruned_folder_again_leaves_its_remaining_files_private() {
+    for upload in ["add -r --into ann PAPERS", "mkdir two; add -r --public --into two PAPERS; rm two"] {
+        let (cluster, stranger) = public_board("--marked");
+        let board = &cluster.peers[0];
+        let local = cluster.local("papers", &[("letter", "hi"), ("note", "hello"), ("draft", "deleted")]);
+        let folder = board.does(&["add", "-rQ", &local]);
+        let letter = board.does(&["ls", "--cid", "papers/letter"]);
+        board.runs("private papers; public --all; rm papers/draft; removed --empty");
+        becomes(false, || board.pinned_cids().contains(&folder));
+        board.runs(&upload.replace("PAPERS", &local));
+        board.wait_rounds("tree-update", 2);
+        board.wait_rounds("tree-split-pins", 3);
+        assert_withheld(board, &stranger, &letter, upload);
+    }
+}

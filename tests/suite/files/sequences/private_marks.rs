@@ -1,5 +1,5 @@
 //! A file and a folder are marked private on a board that shares everything, and then get a random history. The public
-//! gateway may serve none of their versions.
+//! gateway may serve none of their versions or previews.
 
 use super::{try_seeds, Failure};
 use crate::support::cluster::{Cluster, Peer};
@@ -8,6 +8,7 @@ use crate::support::files::becomes;
 use crate::support::logins::Login;
 use crate::support::public::{set, with_gateway};
 use pinfold_base::clock::Timestamp;
+use pinfold_ipfs::unixfs::hash;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -32,6 +33,11 @@ enum Step {
     SplitBesidePin(&'static str),
     /// Adds the same content elsewhere with a public mark, which ends in Removed.
     PublishAndRemove(&'static str),
+    /// Adds the folder's first version to the restricted folder.
+    AddAgain,
+    AttachPreview(&'static str),
+    /// The folder's pin is then pruned.
+    DeleteForGood(&'static str),
     Remove(&'static str),
     Undelete(&'static str),
     EmptyRemoved,
@@ -39,6 +45,8 @@ enum Step {
     BackUp,
     Restore,
     RestoreOnly(&'static str),
+    /// An export that comes from standard input makes plain pins of its files.
+    ImportPins,
     Collect,
     Kill,
 }
@@ -62,6 +70,10 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
             SplitBesidePin(inner),
             PublishAndRemove(file),
             PublishAndRemove("diary"),
+            AddAgain,
+            AttachPreview(file),
+            AttachPreview(file),
+            DeleteForGood(inner),
             Remove(entry),
             Undelete(entry),
             EmptyRemoved,
@@ -69,6 +81,7 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
             BackUp,
             Restore,
             RestoreOnly(entry),
+            ImportPins,
             Collect,
             Kill,
         ])
@@ -81,6 +94,16 @@ fn content_of(board: &Peer, path: &str) -> Option<String> {
     Some(serde_json::from_str::<serde_json::Value>(&stat).expect("JSON")["cid"].as_str()?.to_owned())
 }
 
+fn newest_list(backup: &str) -> Vec<u8> {
+    let files = std::fs::read_dir(backup).expect("a folder").map(|file| file.expect("listed").path());
+    let lists = files.filter(|file| file.to_string_lossy().contains("/pinset-"));
+    std::fs::read(lists.max().expect("a list")).expect("readable")
+}
+
+fn picture(number: usize) -> String {
+    format!("GIF89a{number}")
+}
+
 /// Uploads a new version of these files of the folder.
 fn upload(cluster: &Cluster, paths: &[&str], number: usize, flag: &str) -> bool {
     let texts = Vec::from_iter(paths.iter().map(|path| format!("{path} {number}")));
@@ -90,13 +113,24 @@ fn upload(cluster: &Cluster, paths: &[&str], number: usize, flag: &str) -> bool 
     cluster.peers[0].ctl(&["add", flag, "--replace=diary", &local]).status.success()
 }
 
-/// Only a file in an added folder that is unchanged is sure to get a pin of its own.
+/// Only a file in an added folder that is unchanged is sure to get a pin of its own, and only if neither a copy nor a plain
+/// pin needs all of that folder.
 fn split_beside_pin(board: &Peer, path: &str) -> bool {
     let pins = board.pinned_cids();
     let (Some(folder), Some(file)) = (content_of(board, "diary"), content_of(board, path)) else {
         return false;
     };
-    if !pins.contains(&folder) || pins.contains(&file) {
+    let is_copy =
+        |name: &String| name.starts_with("copy") && content_of(board, name).as_ref() == Some(&folder);
+    let has_plain_pin = || {
+        let records = board.lines("/allocations?tree=true");
+        records.iter().any(|pin| pin["cid"] == *folder && pin["only_requested"] != true)
+    };
+    if !pins.contains(&folder)
+        || pins.contains(&file)
+        || board.names("").iter().any(is_copy)
+        || has_plain_pin()
+    {
         return false;
     }
     board.runs(&format!("pin add --mode=direct {file}; copies {path} 1"));
@@ -145,6 +179,14 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
         Step::MoveToRestricted(path) => runs(&["mv", path, &format!("own/moved{number}")]),
         Step::SplitBesidePin(path) => split_beside_pin(board, path),
         Step::PublishAndRemove(path) => exists(path) && publish_and_remove(cluster, path, number),
+        Step::AddAgain => {
+            runs(&["add", "--into", &format!("own/again{number}"), &cluster.local("0/diary", &[])])
+        }
+        Step::DeleteForGood(path) => runs(&["rm", path]) && runs(&["removed", "--forget", path]),
+        Step::AttachPreview(path) => {
+            exists(path)
+                && Login::default().ask(board, &format!("PUT /previews/{path}"), &picture(number)).0 == 204
+        }
         Step::Remove(path) => runs(&["rm", path]),
         Step::Undelete(path) => runs(&["removed", "--restore", path]),
         Step::EmptyRemoved => runs(&["removed", "--empty"]),
@@ -152,6 +194,7 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
         Step::BackUp => runs(&["backup", "--content", &backup]),
         Step::Restore => runs(&["restore", &backup]),
         Step::RestoreOnly(path) => runs(&["restore", "--only", path, &backup]),
+        Step::ImportPins => board.fed(&["pin", "import", "-"], &newest_list(&backup)).status.success(),
         Step::Collect => runs(&["ipfs", "gc"]),
         Step::Kill => {
             cluster.peers[0].kill();
@@ -184,12 +227,17 @@ fn run(_: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
             is_served,
         );
         if let Some((cid, path)) = private.iter().find(|(cid, _)| is_served(cid)) {
-            let what = format!("strangers get {cid}, a version of {path}");
+            let what = format!("strangers get {cid}, a version or preview of {path}");
             return Err(Failure { what, steps: steps[..number].to_vec(), commands });
         }
         let Some(step) = steps.get(number) else { break };
         times.push(Timestamp::now());
         let has_succeeded = take(&mut cluster, *step, &times);
+        if let (Step::AttachPreview(path), true) = (step, has_succeeded) {
+            let preview = hash::cid_of(1, hash::RAW, picture(times.len()).as_bytes()).to_string();
+            assert!(cluster.peers[0].stores(&preview));
+            private.insert(preview, path);
+        }
         succeeded += usize::from(has_succeeded);
         commands.push(format!("{step:?} -> {has_succeeded}"));
     }
