@@ -9,7 +9,7 @@ use crate::claims::Claims;
 use crate::codec::{check_cid, FORMAT_9};
 use crate::store::record;
 use crate::transaction::{ApplyResult, Transaction};
-use crate::{version, Event};
+use crate::{version, ClaimShares, Event};
 use cid::Cid;
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
@@ -44,9 +44,11 @@ pub fn split_folders(state: &impl Lookup, cid: &Cid) -> Result<Vec<EntryId>> {
     rows.iter().filter(|(_, row)| *row == wanted).map(|(key, _)| Ok(rows::split_id(key)?.0)).collect()
 }
 
+/// Whether the files of a pin have a private mark, even if the public mark of another claim outweighs it for now.
 fn is_private(txn: &mut Transaction, pin: &Cid) -> Result<bool> {
-    let record = txn.pin(pin)?;
-    has_private_mark(&*txn, record.as_ref())
+    let Some(record) = txn.pin(pin)? else { return Ok(false) };
+    let files = ClaimShares::of(&*txn, &record)?.files;
+    Ok(files.is_some_and(|files| files.public == Some(false)) || has_private_mark(&*txn, Some(&record))?)
 }
 
 /// Passes the private mark of a pin on to the pruned pins that are about to replace it.

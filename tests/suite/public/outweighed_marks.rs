@@ -107,15 +107,20 @@ fn the_leftover_of_a_private_file_is_private() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn adding_a_pruned_folder_again_leaves_its_remaining_files_private() {
-    for upload in ["add -r --into ann PAPERS", "mkdir two; add -r --public --into two PAPERS; rm two"] {
+    for upload in [
+        "add -r --into ann PAPERS",
+        "mkdir two; add -r --public --into two PAPERS; rm two",
+        "mkdir two; add -r --public --into two REST; add -r --into ann PAPERS; rm two",
+    ] {
         let (cluster, stranger) = public_board("--marked");
         let board = &cluster.peers[0];
         let local = cluster.local("papers", &[("letter", "hi"), ("note", "hello"), ("draft", "deleted")]);
+        let rest = cluster.local("rest/papers", &[("letter", "hi"), ("note", "hello")]);
         let folder = board.does(&["add", "-rQ", &local]);
         let letter = board.does(&["ls", "--cid", "papers/letter"]);
         board.runs("private papers; public --all; rm papers/draft; removed --empty");
         becomes(false, || board.pinned_cids().contains(&folder));
-        board.runs(&upload.replace("PAPERS", &local));
+        board.runs(&upload.replace("PAPERS", &local).replace("REST", &rest));
         board.wait_rounds("tree-update", 2);
         board.wait_rounds("tree-split-pins", 3);
         assert_withheld(board, &stranger, &letter, upload);

@@ -120,17 +120,11 @@ fn split_beside_pin(board: &Peer, path: &str) -> bool {
     let (Some(folder), Some(file)) = (content_of(board, "diary"), content_of(board, path)) else {
         return false;
     };
-    let is_copy =
-        |name: &String| name.starts_with("copy") && content_of(board, name).as_ref() == Some(&folder);
-    let has_plain_pin = || {
-        let records = board.lines("/allocations?tree=true");
-        records.iter().any(|pin| pin["cid"] == *folder && pin["only_requested"] != true)
-    };
-    if !pins.contains(&folder)
-        || pins.contains(&file)
-        || board.names("").iter().any(is_copy)
-        || has_plain_pin()
-    {
+    let export = board.lines("/allocations?tree=true");
+    let entries = export.iter().filter_map(|line| line["tree"].as_array()).flatten();
+    let whole_folders = entries.filter(|row| row["entry"]["content"]["cid"] == *folder).count();
+    let has_plain_pin = export.iter().any(|pin| pin["cid"] == *folder && pin["only_requested"] != true);
+    if !pins.contains(&folder) || pins.contains(&file) || whole_folders > 1 || has_plain_pin {
         return false;
     }
     board.runs(&format!("pin add --mode=direct {file}; copies {path} 1"));
