@@ -32,8 +32,8 @@ pub fn keep_current(board: &Board) -> Result<()> {
         if let Some(Job { text, state: JobState::Failed }) = board.job() {
             problems.push(text);
         }
-        let is_set_up = SetupStage::load(&board.places) == SetupStage::Ready;
         let is_busy = board.job().is_some_and(|job| job.state == JobState::Running);
+        let is_set_up = SetupStage::load(&board.places) == SetupStage::Ready;
         if !is_set_up || is_busy || peer::is_listening(&board.places) {
             last_up = Instant::now();
         } else if last_up.elapsed() >= peer::START_TIMEOUT {

@@ -63,6 +63,8 @@ impl SetupState {
     /// `host` is the name or address in the request. Blocks.
     fn of(board: &Board, host: &str) -> SetupState {
         let (places, name) = (&board.places, board.name.clone());
+        // Read the job first: if it has ended, the stage reflects its result.
+        let job = board.job();
         let stage = SetupStage::load(places);
         if stage != SetupStage::Ready {
             let (kept, unusable) = (stage.has_kept_files(), places.storage_failure().is_some());
@@ -74,7 +76,7 @@ impl SetupState {
                 kept,
                 unusable,
                 restoring: stage.is_restoring(),
-                job: board.job(),
+                job,
                 problems: board.problems(),
                 ..SetupState::default()
             };
