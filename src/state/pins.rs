@@ -148,6 +148,7 @@ impl CommandFamily for PinChange {
 fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(ApplyError::Answer)?;
+    let pruned_mark = tree::pruned_mark(txn, &pin.cid, version::REPINNED_MARKS)?;
     if let Some(mut claims) = Claims::load(txn, &pin.cid)? {
         if claims.is_indexed
             && claims.record.mode == PinMode::Recursive
@@ -183,6 +184,7 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
         if claims.is_indexed {
             pin.keep_mark(claims.record.replaced_mark());
         }
+        pin.keep_mark(pruned_mark);
         let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
         // A deepened pin can outlast its requests, and a mark has to end its row.
         let is_deepened = claims.is_deepened && txn.speaks(version::REQUESTED_DEPTH)?;
@@ -191,8 +193,10 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
             return claims.keep(txn);
         }
         pin.requests = claims.record.requests;
+    } else {
+        pin.keep_mark(pruned_mark);
     }
-    txn.put_pin(&pin)?;
+    txn.put_checked_pin(&pin)?;
     Ok(pin)
 }
 

@@ -15,7 +15,7 @@ use super::codec::{check_cid, to_cid, PinV1, FORMAT_5};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::pin::{Pin, PinMode};
 use super::transaction::{ApplyError, ApplyResult, Transaction};
-use super::tree::Lookup as _;
+use super::tree::{self, Lookup as _};
 use super::types::{Event, Outcome};
 use super::{names, version};
 use crate::compat::before_claims;
@@ -347,7 +347,9 @@ impl CommandFamily for RequestChange {
 }
 
 pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
-    let new = new.as_stored();
+    let mut new = new.as_stored();
+    let pruned_mark = tree::pruned_mark(txn, &new.cid, version::REPINNED_MARKS)?;
+    new.keep_mark(pruned_mark);
     let share = ClaimShare { copies: new.factors(), public: None };
     let holders = new.allocations.clone();
     let claims = Claims::load(txn, &new.cid)?;
@@ -375,7 +377,8 @@ pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
         if was_direct && txn.speaks(version::REQUESTED_DEPTH)? {
             claims.deepen_for_request();
         }
-        claims.shares.requests = Some(ClaimShare::joined(claims.shares.requests, share));
+        let requests = claims.shares.requests.insert(ClaimShare::joined(claims.shares.requests, share));
+        requests.public = requests.public.or(pruned_mark);
         claims.add_holders(&holders);
         return Ok(Event::Pinned(Arc::new(claims.keep(txn)?)));
     }

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 37;
+pub const SPOKEN: u16 = 38;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -157,9 +157,12 @@ pub const CHANGED_FOLDERS: u16 = 36;
 /// From this version on, the files of a pruned folder keep their private mark when another pin of that folder takes over.
 pub const PRUNED_MARKS: u16 = 37;
 
+/// From this version on, a plain pin or a request of a pruned folder's CID gets the private mark of that folder's files.
+pub const REPINNED_MARKS: u16 = 38;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 37] = [
+const RELEASES: [((u64, u64), u16); 38] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -197,6 +200,7 @@ const RELEASES: [((u64, u64), u16); 37] = [
     ((0, 42), ENDING_REFUSALS),
     ((0, 43), CHANGED_FOLDERS),
     ((0, 44), PRUNED_MARKS),
+    ((0, 45), REPINNED_MARKS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -370,8 +374,9 @@ mod tests {
             ("0.42.1", 35),
             ("0.43.0", 36),
             ("0.44.0", 37),
-            ("0.99.0+git", 37),
-            ("7.0.0", 37),
+            ("0.45.0", 38),
+            ("0.99.0+git", 38),
+            ("7.0.0", 38),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -51,6 +51,13 @@ fn is_private(txn: &mut Transaction, pin: &Cid) -> Result<bool> {
     Ok(files.is_some_and(|files| files.public == Some(false)) || has_private_mark(&*txn, Some(&record))?)
 }
 
+/// The private mark of the pruned pin that keeps a folder's entries, for a new claim on the CID that the folder was added
+/// with. That kind of claim inherits the mark from cluster version `since` on.
+pub(crate) fn pruned_mark(txn: &mut Transaction, keeper: &Cid, since: u16) -> Result<Option<bool>> {
+    let pruned = txn.bundle(keeper)?.pin.0;
+    Ok((pruned != *keeper && txn.speaks(since)? && is_private(txn, &pruned)?).then_some(false))
+}
+
 /// Passes the private mark of a pin on to the pruned pins that are about to replace it.
 pub(crate) fn mark_next_pins(txn: &mut Transaction, pin: &Cid) -> ApplyResult<Vec<Event>> {
     let mut events = Vec::new();
@@ -115,12 +122,6 @@ impl TreeEditor<'_> {
         let events = mark_next_pins(self.txn, &from.pin.0)?;
         self.events.extend(events.into_iter().flat_map(|event| [event, Event::TrustChanged]));
         Ok(self.set_bundle(keeper, to)?)
-    }
-
-    /// Whether a keeper's entries are in a pruned pin with a private mark, which they must not lose in [`Self::unbundle`].
-    pub(super) fn has_private_bundle(&mut self, keeper: &Cid) -> Result<bool> {
-        let pruned = self.txn.bundle(keeper)?.pin.0;
-        Ok(pruned != *keeper && self.txn.speaks(version::PRUNED_MARKS)? && is_private(self.txn, &pruned)?)
     }
 
     /// Cancels a pending replacement, because a new entry may need content that the next pin lacks.

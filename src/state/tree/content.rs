@@ -6,8 +6,8 @@
 
 use super::apply::{refuse, TreeEditor};
 use super::{
-    is_common, rows, Bundle, Claim, Entry, EntryId, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
-    RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
+    is_common, pruned_mark, rows, Bundle, Claim, Entry, EntryId, LeaderNote, Lookup, Node, NodePath,
+    ReplicationFactors, RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
@@ -134,13 +134,11 @@ impl TreeEditor<'_> {
     /// The holders of `new` have the content, so they are added to the existing holders, which may be gone.
     fn claim_for_files(&mut self, mut new: Pin) -> ApplyResult<()> {
         self.announced.insert(new.cid);
-        if new.mark().is_none() && self.has_private_bundle(&new.cid)? {
-            new.set_mark(Some(false));
-        }
+        new.keep_mark(pruned_mark(self.txn, &new.cid, version::PRUNED_MARKS)?);
         self.unbundle(&new.cid)?;
         let Some(mut claims) = Claims::load(self.txn, &new.cid)? else {
             let pin = Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new };
-            return Ok(self.txn.put_pin(&Pin { mode: PinMode::Recursive, ..pin })?);
+            return self.txn.put_checked_pin(&Pin { mode: PinMode::Recursive, ..pin });
         };
         if claims.shares.files.is_some_and(|files| files.copies != new.factors()) {
             self.ask_for_review()?;

@@ -90,7 +90,7 @@ mod unlisted;
 
 pub use attributes::{AttributeRecord, FormerAttributes};
 pub use audit::TreeAudit;
-pub(super) use bundle::mark_next_pins;
+pub(super) use bundle::{mark_next_pins, pruned_mark};
 pub use bundle::{split_folders, unsettled, Bundle};
 pub use change::{EntrySetting, ExpectedEntry, FileEvent, Op, OpBatch, TreeChange};
 pub(super) use claim::mark_added;

@@ -126,3 +126,28 @@ fn adding_a_pruned_folder_again_leaves_its_remaining_files_private() {
         assert_withheld(board, &stranger, &letter, upload);
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn pinning_a_pruned_folder_again_shares_it_only_after_a_public_mark() {
+    for is_request in [false, true] {
+        let (cluster, stranger) = public_board("--marked");
+        let board = &cluster.peers[0];
+        let local = cluster.local("papers", &[("letter", "hi"), ("note", "hello"), ("draft", "deleted")]);
+        let folder = board.does(&["add", "-rQ", &local]);
+        let draft = board.does(&["ls", "--cid", "papers/draft"]);
+        board.runs("private papers; public --all; rm papers/draft; removed --empty");
+        becomes(false, || board.pinned_cids().contains(&folder));
+        // The board may have collected the deleted file.
+        board.does(&["add", "-r", "--no-pin", &local]);
+        if is_request {
+            request(board, &folder);
+        } else {
+            board.does(&["pin", "add", &folder]);
+        }
+        board.wait_status(&folder, "pinned", 1);
+        assert_withheld(board, &stranger, &draft, "pinned again");
+        board.does(&["public", &folder]);
+        becomes(true, || stranger.gets(&draft));
+    }
+}

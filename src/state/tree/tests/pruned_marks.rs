@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::public::PublicChange;
-use crate::{version, RaiseVersion};
+use crate::{version, PinRequest, RaiseVersion, RequestChange};
 
 const VERSIONS: [(u16, Option<bool>); 2] =
     [(version::PRUNED_MARKS - 1, None), (version::PRUNED_MARKS, Some(false))];
@@ -58,14 +58,72 @@ fn a_pruned_pin_that_the_leader_has_made_without_the_mark_gets_it_when_it_takes_
 fn the_files_of_a_pruned_pin_keep_their_mark_when_the_whole_folder_is_added_again() {
     for (speaks, expected) in VERSIONS {
         for is_private in [true, false] {
-            let mut world = about_to_prune(speaks);
-            world.apply([rebundle(pruning(), Bundle::only(cid("rest")))]);
-            assert!(!world.has("whole"));
-            if is_private {
-                mark_private(&mut world, "rest");
-            }
+            let mut world = pruned(speaks, is_private);
             world.apply([keep("whole"), file(21, ROOT, "again", "whole")]);
             assert_eq!(mark(&world, "whole"), expected.filter(|_| is_private), "version {speaks}");
         }
     }
+}
+
+fn pruned(speaks: u16, is_private: bool) -> World {
+    let mut world = about_to_prune(speaks);
+    world.apply([rebundle(pruning(), Bundle::only(cid("rest")))]);
+    assert!(!world.has("whole"));
+    if is_private {
+        mark_private(&mut world, "rest");
+    }
+    world
+}
+
+fn plain_pin(mark: Option<bool>) -> Command {
+    let mut pin = pin("whole");
+    pin.set_mark(mark);
+    Command::Pin(PinChange::Claim(vec![pin]))
+}
+
+fn request(id: u64) -> Command {
+    let mut pin = pin("whole");
+    pin.requests = vec![PinRequest { id, name: id.to_string(), ..PinRequest::own(&pin) }];
+    Command::Request(RequestChange::Add { pin: Box::new(pin), instead_of: None })
+}
+
+#[test]
+fn a_pin_or_request_of_a_pruned_folder_gets_the_private_mark_of_its_files() {
+    for (speaks, expected) in [(version::REPINNED_MARKS - 1, None), (version::REPINNED_MARKS, Some(false))] {
+        for claim in [plain_pin(None), request(1)] {
+            for is_private in [true, false] {
+                let mut world = pruned(speaks, is_private);
+                world.command(claim.clone()).expect("accepted");
+                assert_eq!(mark(&world, "whole"), expected.filter(|_| is_private), "version {speaks}");
+            }
+            // The first claim has no mark, since the files had none yet.
+            let mut world = pruned(speaks, false);
+            world.command(request(2)).expect("accepted");
+            mark_private(&mut world, "rest");
+            world.command(claim).expect("accepted");
+            assert_eq!(mark(&world, "whole"), expected, "version {speaks}");
+        }
+    }
+}
+
+#[test]
+fn a_public_pin_of_a_pruned_private_folder_stays_public_until_it_ends() {
+    let mut world = pruned(version::REPINNED_MARKS, true);
+    for claim in [plain_pin(Some(true)), plain_pin(None), request(1)] {
+        world.command(claim).expect("accepted");
+        assert_eq!(mark(&world, "whole"), Some(true));
+    }
+    let plain = crate::RequestId { cid: cid("whole"), id: 0 };
+    world.command(Command::Request(RequestChange::End(plain))).expect("accepted");
+    assert_eq!(mark(&world, "whole"), Some(false));
+}
+
+#[test]
+fn a_pin_without_room_for_the_mark_is_refused() {
+    let mut world = pruned(version::REPINNED_MARKS, true);
+    let metadata = (0..crate::codec::MAX_METADATA).map(|key| (key.to_string(), String::new())).collect();
+    let full = Pin { metadata, ..pin("whole") };
+    assert_eq!(world.try_to([Op::Keep(full.encode()), file(21, ROOT, "again", "whole")]), Err(Kind::Invalid));
+    assert_eq!(world.command(Command::Pin(PinChange::Claim(vec![full]))), Err(Kind::Invalid));
+    assert!(!world.has("whole"));
 }
