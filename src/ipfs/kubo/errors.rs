@@ -10,20 +10,24 @@ use serde::Deserialize;
 
 /// Limit on the characters quoted from a daemon's message.
 pub(super) const MAX_QUOTE: usize = 300;
+const ELLIPSIS: &str = "...";
 
 /// The command in a path, for messages: `pin/add?arg=…` gives `pin/add`.
 pub(super) fn name_of(path: &str) -> &str {
     path.split('?').next().unwrap_or(path)
 }
 
-/// Shortens a daemon's message and replaces its control characters.
+/// Shortens a daemon's message and replaces its control characters. The middle goes, because a Go error begins with the
+/// operation and ends with the cause. Callers tell a failing disk from a damaged block by these two.
 pub(super) fn quote(text: &str) -> String {
-    let mut quoted: String =
-        text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_QUOTE).collect();
+    let mut quoted = Vec::from_iter(text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }));
     if quoted.is_empty() {
-        quoted.push_str("(no message)");
+        return "(no message)".into();
     }
-    quoted
+    if quoted.len() > MAX_QUOTE {
+        quoted.splice(MAX_QUOTE / 2 - ELLIPSIS.len()..quoted.len() - MAX_QUOTE / 2, ELLIPSIS.chars());
+    }
+    String::from_iter(quoted)
 }
 
 /// Kubo's error answer.
@@ -48,6 +52,11 @@ const DAMAGED: [&str; 6] = [
 pub(super) const IO_ERROR: &str = "input/output error";
 /// What Kubo says of a stored block that it cannot return.
 const UNREADABLE: [&str; 2] = ["different hash than requested", IO_ERROR];
+
+/// Whether `pin/ls` has failed because a CID has no pin of the requested type.
+pub(super) fn is_not_pinned(error: &Error) -> bool {
+    error.message().trim_end().ends_with("not pinned")
+}
 
 /// Whether Kubo has refused a call because a denylist has its CID.
 pub fn is_denied(error: &Error) -> bool {
@@ -132,6 +141,17 @@ mod unit {
         assert_eq!(quote("  a\r\nb\t "), "a  b");
         assert_eq!(quote(&"x".repeat(10_000)).len(), MAX_QUOTE);
         assert_eq!(quote("\n"), "(no message)");
+    }
+
+    #[test]
+    fn the_cause_of_an_error_survives_a_long_path() {
+        let path = "/folder".repeat(500);
+        let error = |call, words: String| refusal("/ip4/127.0.0.1/tcp/5001", call, 500, &words);
+        let unread = error("block/get?arg=x", format!("read {path}: {IO_ERROR}"));
+        assert!(unread.message().contains(IO_ERROR), "{unread}");
+        assert!(is_disk_error(&error("pin/add?arg=x", format!("pin: rename {path}: read-only file system"))));
+        assert!(is_denied(&error("pin/ls?arg=x", format!("{path} is blocked and cannot be provided"))));
+        assert!(is_not_pinned(&error("pin/ls?arg=x", format!("path '{path}' is not pinned"))));
     }
 
     #[test]

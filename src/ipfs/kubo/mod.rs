@@ -179,7 +179,7 @@ impl Kubo {
         };
         let path = format!("pin/ls?{}&type={kind}&stream=true", arg("arg", &cid.to_string()));
         match search(path, MAX_LINES_PER_CID).await {
-            Err(error) if error.message().trim_end().ends_with("not pinned") => Ok(None),
+            Err(error) if errors::is_not_pinned(&error) => Ok(None),
             // Kubo answers no question about such a CID, but lists it among all pins.
             Err(error) if is_denied(&error) => {
                 Box::pin(search(format!("pin/ls?type={kind}&stream=true"), u64::MAX)).await

@@ -1,7 +1,7 @@
 //! Inspects what the daemon stores without a recursive pin, which its next collection would delete.
 
 use super::answers::PinLine;
-use super::errors::{is_denied, IO_ERROR};
+use super::errors::{is_denied, is_not_pinned, IO_ERROR};
 use super::http::arg;
 use super::Kubo;
 use crate::embedded::DagWalk;
@@ -121,7 +121,7 @@ impl Kubo {
         };
         let searched: Result<bool> = search.await;
         match searched {
-            Err(error) if error.message().trim_end().ends_with("not pinned") => Ok(false),
+            Err(error) if is_not_pinned(&error) => Ok(false),
             other => other,
         }
     }
