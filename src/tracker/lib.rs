@@ -3,7 +3,8 @@
 //! [`plan`] decides what to do from the pin, its allocation and the local record. [`queue`] orders and
 //! retries the work, and [`Tracker`] runs it. `schedule` decides when everything is compared with IPFS,
 //! `presence` tracks whether the node answers, and `damage` queues repairs. `probing` and `dormancy`
-//! keep dead pins out of the way, and `shared_node` spares the copies of a peer that uses the same daemon.
+//! keep dead pins out of the way of other pins, and `pause` out of that of a daemon's collection. `shared_node`
+//! spares the copies of a peer that uses the same daemon.
 //!
 //! # Invariants
 //! The local record of each CID lives in the state environment and
@@ -23,6 +24,7 @@ mod history;
 mod intents;
 mod lost_copies;
 mod outcome;
+mod pause;
 pub mod plan;
 mod presence;
 mod probing;
@@ -41,6 +43,7 @@ mod tests;
 pub use damage::DamageCounts;
 pub use history::{FetchHistory, FetchObstacle};
 pub use intents::restore_intents;
+pub use pause::JobPause;
 pub use pinfold_base::types::{StatusFilter, TrackerStatus};
 pub use rows::{RowReader, StatusRow, TableReader};
 pub use runner::{LogFeed, Tracker};

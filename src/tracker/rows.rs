@@ -6,10 +6,12 @@
 use super::plan::{self, TrackerRecord};
 use super::presence::{NodePresence, Outage};
 use super::queue::{JobQueue, Op, PendingOp};
+use futures::stream::{BoxStream, StreamExt as _};
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::runtime;
 use pinfold_base::types::{StatusFilter, TrackerStatus};
 use pinfold_ipfs::{Ipfs, StoreUnavailable};
 use pinfold_state::store::{StateStore, Table};
@@ -141,6 +143,14 @@ impl RowReader {
             }
         }
         Ok(Some(rows))
+    }
+
+    /// The results of [`Self::next_page`], read on the blocking pool.
+    pub fn pages(self, limit: usize) -> BoxStream<'static, Result<Vec<StatusRow>>> {
+        let next = move |mut reader: RowReader| {
+            runtime::unblock(move || Ok(reader.next_page(limit)?.map(|page| (page, reader))))
+        };
+        futures::stream::try_unfold(self, next).boxed()
     }
 }
 

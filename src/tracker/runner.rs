@@ -45,7 +45,7 @@ use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -104,6 +104,8 @@ pub(super) struct Inner {
     started: Instant,
     /// The start of the current flood of pins, and the time of its latest batch.
     flood: Mutex<Option<(Instant, Instant)>>,
+    /// The number of [`JobPause`](super::JobPause)s.
+    pub(super) pauses: AtomicUsize,
     pub(super) progress_table: ProgressTable,
     /// The number of successful pins; `pinned_news` signals an increase.
     pub(super) pinned: std::sync::atomic::AtomicU64,
@@ -214,6 +216,7 @@ impl Tracker {
             dirty,
             started: Instant::now(),
             flood: Mutex::default(),
+            pauses: AtomicUsize::new(0),
             progress_table: ProgressTable::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
             pinned_news: Notify::default(),
@@ -738,7 +741,7 @@ pub(super) fn start_jobs(inner: &Arc<Inner>) {
     if inner.ipfs.away().is_some() {
         return;
     }
-    loop {
+    while !inner.is_paused() {
         // The lock is held over spawn and insert, so that a job that ends at once finds its own handle.
         let mut running = inner.running.lock();
         let Some(job) = inner.queue.lock().take(inner.now()) else { return };
@@ -912,6 +915,10 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
     loop {
         runtime::sleep(delay).await;
         delay = STALL_POLL_INTERVAL;
+        let blocks_collection = || inner.is_paused() && moved.time_to_stall(inner.now()).is_zero();
+        if blocks_collection() && inner.lacks_block(job).await && blocks_collection() {
+            inner.postpone(job);
+        }
         let now = inner.now();
         let stall = {
             let mut queue = inner.queue.lock();

@@ -4,7 +4,7 @@
 //! asks here first ([`WantedContent`]). It must never use a state that may lack what a majority has
 //! acknowledged, or miss content that was unpinned before the collection was requested.
 
-use super::waiting_pins::{PinsAtRisk, WaitingPins};
+use super::waiting_pins::{Pass, PinsAtRisk};
 use super::PinService;
 use crate::placement::leftovers::Deletion;
 use crate::placement::repin::CollectionGuard;
@@ -20,6 +20,7 @@ use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, W
 use pinfold_state::private_garbage::last_private_garbage;
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
 use pinfold_tracker::{plan, StatusFilter};
+use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Poll;
@@ -132,6 +133,18 @@ impl WantedContent for ClusterContent {
     }
 }
 
+/// Repeats an attempt, for a limited time, while a collection or an upload is in its way.
+async fn wait_for_turn<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+    let deadline = Instant::now() + TURN_TIMEOUT;
+    loop {
+        match attempt().await {
+            Err(error) if error.kind() == Kind::Conflict && Instant::now() < deadline => {}
+            ended => return ended,
+        }
+        runtime::sleep(POLL_INTERVAL).await;
+    }
+}
+
 impl PinService {
     /// Collects garbage on this peer, after catching up and waiting for pending unpins.
     pub(super) async fn collect_here(&self) -> Result<BoxStream<'static, Result<Cid>>> {
@@ -152,7 +165,8 @@ impl PinService {
         }
         if self.local.ipfs.embedded().is_some() {
             self.wait_until_none("unpin_queued,unpinning").await?;
-            return self.collect_in_turn().await;
+            // A full store starts a collection by itself, just when people ask for one too.
+            return wait_for_turn(|| self.local.ipfs.gc()).await;
         }
         // Its owner may have removed a pin since the last comparison.
         let (found, differences) = async_channel::bounded(PAGE);
@@ -168,34 +182,16 @@ impl PinService {
         drop(take_turn()?);
         self.check_links().await?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
-        let mut risks = PinsAtRisk::new();
-        self.pin_what_is_here(WaitingPins::PlainFetches, &mut risks).await?;
+        let mut risks = PinsAtRisk::default();
+        self.pin_what_is_here(Pass::First, &mut risks).await?;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
-        let deadline = Instant::now() + TURN_TIMEOUT;
-        let turn = loop {
-            match take_turn() {
-                // An upload that has begun since the first try.
-                Err(_) if Instant::now() < deadline => runtime::sleep(POLL_INTERVAL).await,
-                taken => break taken?,
-            }
-        };
-        self.pin_what_is_here(WaitingPins::All, &mut risks).await?;
+        let turn = wait_for_turn(|| std::future::ready(take_turn())).await?;
+        self.pin_what_is_here(Pass::Last, &mut risks).await?;
         self.check_no_last_copies(&risks).await?;
+        // Not earlier: until now, the tracker saves the content of new pins. A lower cluster takes pins while it collects.
+        let pause = (!self.local.ipfs.is_cluster()).then(|| self.local.tracker().pause_jobs());
         let removed = self.local.ipfs.gc().await?;
-        Ok(removed.inspect(move |_| _ = &turn).boxed())
-    }
-
-    /// Waits for a running collection to end. A full store starts one by itself, just when people ask for one
-    /// too.
-    async fn collect_in_turn(&self) -> Result<BoxStream<'static, Result<Cid>>> {
-        let deadline = Instant::now() + TURN_TIMEOUT;
-        loop {
-            match self.local.ipfs.gc().await {
-                Err(error) if error.kind() == Kind::Conflict && Instant::now() < deadline => {}
-                started => return started,
-            }
-            runtime::sleep(POLL_INTERVAL).await;
-        }
+        Ok(removed.inspect(move |_| _ = (&turn, &pause)).boxed())
     }
 
     /// Waits, for a limited time, until the tracker has no pins with these statuses.
@@ -241,7 +237,7 @@ impl PinService {
         let mut last_copy = None;
         while let Some(pins) = pages.try_next().await? {
             let checks = pins.into_iter().map(|pin| async move {
-                let would_drop = if risks.contains_key(&pin.cid) {
+                let would_drop = if risks.contains(&pin.cid) {
                     !plan::covers(self.local.ipfs.pin_state(&pin.cid).await?, pin.mode, None)
                 } else {
                     self.daemon_would_drop(&pin).await?
@@ -261,8 +257,8 @@ impl PinService {
             last_copy = last_copy.or(cids.into_iter().find(|cid| !releasable.contains(cid)));
         }
         if let Some(cid) = last_copy {
-            if let Some(refusal) = risks.get(&cid) {
-                return Err(refusal.clone());
+            if let Some(refusal) = risks.refusal(&cid) {
+                return Err(refusal);
             }
             return Err(Error::conflict(here(format!(
                 "nothing was collected, because the IPFS daemon would drop its blocks of {cid}, which no other board has \

@@ -12,7 +12,7 @@ use crate::rpc::{cid_of, next_or_beat, Handlers, NextItem};
 use crate::PEER_TIMEOUT;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -85,21 +85,15 @@ async fn send_rows(
 ) -> Result<()> {
     out.set_idle(STATUS_IDLE);
     service.local.tracker().refresh().await;
-    let mut rows = service.local.tracker().rows(filter);
-    loop {
-        let (back, page) = runtime::unblock(move || {
-            let page = rows.next_page(ROWS_PER_FRAME);
-            (rows, page)
-        })
-        .await;
-        rows = back;
-        let Some(page) = page? else { return Ok(()) };
+    let mut pages = service.local.tracker().rows(filter).pages(ROWS_PER_FRAME);
+    while let Some(page) = pages.try_next().await? {
         match page.is_empty() {
             // An empty page is a keep-alive.
             true => out.send_now(&page).await?,
             false => out.send(&page).await?,
         }
     }
+    Ok(())
 }
 
 /// Runs a slow comparison of the whole repository, and streams rows as they are found, with keep-alives

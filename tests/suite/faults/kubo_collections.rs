@@ -2,7 +2,7 @@
 
 use super::beside_kubo::{impatient, put_block};
 use super::scrub::{add_album, text};
-use crate::support::cluster::{cid_of, ok, pinfold};
+use crate::support::cluster::{cid_of, ok, pinfold, Peer};
 use crate::support::damage::block_file;
 use crate::support::disk::SmallDisk;
 use crate::support::files::becomes;
@@ -216,8 +216,13 @@ fn is_pinning_for_collection(kubo: &KuboDaemon) -> bool {
 #[ignore = "slow: CPU time"]
 fn uploads_go_on_while_a_collection_waits_for_a_partly_dead_pin() {
     let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
+    fold.peer(0).does(&["pin", "add", "--no-status", &put_links(&fold, &[&cid_of(1)])]);
+    assert_uploads_go_on(&fold);
+}
+
+/// Uploads a file while a collection waits for Kubo to pin something.
+fn assert_uploads_go_on(fold: &NodeCluster) {
     let board = fold.peer(0);
-    board.does(&["pin", "add", "--no-status", &put_links(&fold, &[&cid_of(1)])]);
     let mut collection = pinfold();
     collection.args(["-c", board.path(), "ipfs", "gc"]).stdout(Stdio::null()).stderr(Stdio::null());
     let mut collection = collection.spawn().expect("pinfold starts");
@@ -252,4 +257,68 @@ fn a_collection_waits_for_an_upload_that_began_after_it() {
         collection.join().unwrap();
         assert_eq!(kubo.output(&["--offline", "cat", cid.trim()]).stdout.len(), 1 << 20);
     });
+}
+
+/// Fails unless a collection succeeds within the usual deadline of a test.
+fn collects_soon(board: &Peer) {
+    let mut collection = pinfold();
+    collection.args(["-c", board.path(), "ipfs", "gc", "--local"]).stdout(Stdio::null());
+    let mut collection = collection.spawn().expect("pinfold starts");
+    becomes(true, || collection.try_wait().expect("a child").is_some());
+    assert!(collection.wait().expect("ended").success());
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_does_not_wait_for_the_fetch_of_an_incomplete_pin() {
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
+    }) else {
+        return;
+    };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let late = kubo.add(b"arrives late", &["--only-hash", "--raw-leaves"]);
+    let (dead, partly_dead) = (cid_of(1), put_links(&fold, &[&late]));
+    // With this pin, the collection does not ask Kubo for the missing block itself.
+    kubo.ok(&["pin", "add", "--recursive=false", &partly_dead]);
+    for cid in [&dead, &partly_dead] {
+        board.does(&["pin", "add", "--no-status", cid]);
+        board.wait_status(cid, "pinning", 1);
+    }
+    collects_soon(board);
+    board.wait_status(&dead, "pinning", 1);
+    assert_eq!(put_block(&fold, "arrives late", &[]), late);
+    board.wait_status(&partly_dead, "pinned", 1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn uploads_go_on_while_a_collection_waits_for_an_incomplete_folder() {
+    let Some(mut fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
+    let album = add_album(&fold.cluster, &["intact", "lost"]);
+    fold.kubos[0].ok(&["pin", "rm", &album]);
+    std::fs::remove_file(block_file(&fold.kubos[0], text("lost").as_bytes())).unwrap();
+    fold.kubos[0].kill();
+    fold.kubos[0].run();
+    assert_uploads_go_on(&fold);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_put_through_a_board_that_is_no_holder_needs_a_holders_pin() {
+    let Some(mut fold) = Proxied::of(2) else { return };
+    let Some(_disk) = fill_pin_disk(&mut fold.kubos[1], &fold.cluster.path("small")) else { return };
+    let (board, file) = (fold.peer(0), fold.cluster.path("links"));
+    let put = |number| {
+        std::fs::write(&file, json!([{ "/": cid_of(number) }]).to_string()).unwrap();
+        let root = fold.kubos[0].ok(&["dag", "put", file.to_str().unwrap()]);
+        // A pin that is there already keeps its holders.
+        board.json("POST", &format!("/pins/{root}?replication=1&user-allocations={}", fold.peer(1).id()));
+        let output = ipfs(board, &["dag", "put", "--pin", file.to_str().unwrap()]).output().unwrap();
+        assert!(!output.status.success() || fold.kubos[1].has_pinned(&root, "direct"), "put {number}");
+        (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let refusal = (0..100).find_map(put).expect("a refusal");
+    assert!(refusal.contains("restart Kubo"), "{refusal}");
+    fold.kubos[1].kill();
 }
