@@ -38,6 +38,8 @@ enum Step {
     AttachPreview(&'static str),
     /// The folder's pin is then pruned.
     DeleteForGood(&'static str),
+    /// Pins the CID that the folder had before a file was deleted for good.
+    PinAfterPruning(&'static str),
     Remove(&'static str),
     Undelete(&'static str),
     EmptyRemoved,
@@ -74,6 +76,7 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
             AttachPreview(file),
             AttachPreview(file),
             DeleteForGood(inner),
+            PinAfterPruning(inner),
             Remove(entry),
             Undelete(entry),
             EmptyRemoved,
@@ -113,20 +116,32 @@ fn upload(cluster: &Cluster, paths: &[&str], number: usize, flag: &str) -> bool 
     cluster.peers[0].ctl(&["add", flag, "--replace=diary", &local]).status.success()
 }
 
-/// Only a file in an added folder that is unchanged is sure to get a pin of its own, and only if neither a copy nor a plain
-/// pin needs all of that folder.
-fn split_beside_pin(board: &Peer, path: &str) -> bool {
+/// The CIDs of the folder and of a file in it, if that file is sure to leave the folder's pin when it changes. For that, the
+/// folder has to be as it was added, and neither a copy nor a plain pin may need all of it.
+fn file_in_own_folder(board: &Peer, path: &str) -> Option<(String, String)> {
     let pins = board.pinned_cids();
-    let (Some(folder), Some(file)) = (content_of(board, "diary"), content_of(board, path)) else {
-        return false;
-    };
+    let (folder, file) = content_of(board, "diary").zip(content_of(board, path))?;
     let export = board.lines("/allocations?tree=true");
     let entries = export.iter().filter_map(|line| line["tree"].as_array()).flatten();
     let whole_folders = entries.filter(|row| row["entry"]["content"]["cid"] == *folder).count();
     let has_plain_pin = export.iter().any(|pin| pin["cid"] == *folder && pin["only_requested"] != true);
-    if !pins.contains(&folder) || pins.contains(&file) || whole_folders > 1 || has_plain_pin {
-        return false;
-    }
+    (pins.contains(&folder) && !pins.contains(&file) && whole_folders <= 1 && !has_plain_pin)
+        .then_some((folder, file))
+}
+
+fn delete_for_good(board: &Peer, path: &str) -> bool {
+    [&["rm", path][..], &["removed", "--forget", path]].iter().all(|args| board.ctl(args).status.success())
+}
+
+fn pin_after_pruning(board: &Peer, path: &str) -> bool {
+    let Some((folder, _)) = file_in_own_folder(board, path) else { return false };
+    assert!(delete_for_good(board, path));
+    becomes(false, || board.pinned_cids().contains(&folder));
+    board.ctl(&["pin", "add", "--no-status", &folder]).status.success()
+}
+
+fn split_beside_pin(board: &Peer, path: &str) -> bool {
+    let Some((_, file)) = file_in_own_folder(board, path) else { return false };
     board.runs(&format!("pin add --mode=direct {file}; copies {path} 1"));
     becomes("recursive", || board.json("GET", &format!("/allocations/{file}"))["mode"].take());
     board.runs(&format!("pin rm --ns {file}; copies {path} inherit"));
@@ -176,7 +191,8 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
         Step::AddAgain => {
             runs(&["add", "--into", &format!("own/again{number}"), &cluster.local("0/diary", &[])])
         }
-        Step::DeleteForGood(path) => runs(&["rm", path]) && runs(&["removed", "--forget", path]),
+        Step::DeleteForGood(path) => delete_for_good(board, path),
+        Step::PinAfterPruning(path) => pin_after_pruning(board, path),
         Step::AttachPreview(path) => {
             exists(path)
                 && Login::default().ask(board, &format!("PUT /previews/{path}"), &picture(number)).0 == 204
