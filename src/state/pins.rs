@@ -117,10 +117,14 @@ impl CommandFamily for PinChange {
     }
 
     fn is_never_refused(&self) -> bool {
-        let recursive = |pin: &Pin| pin.mode == PinMode::Recursive;
+        let is_accepted = |pin: &Pin| {
+            let mut marked = pin.clone();
+            marked.keep_mark(Some(false));
+            pin.mode == PinMode::Recursive && marked.check().is_ok()
+        };
         match self {
-            PinChange::Put(pin) => recursive(pin),
-            PinChange::PutMany(pins) | PinChange::Claim(pins) => pins.iter().all(recursive),
+            PinChange::Put(pin) => is_accepted(pin),
+            PinChange::PutMany(pins) | PinChange::Claim(pins) => pins.iter().all(is_accepted),
             PinChange::Expire(..) | PinChange::Move(_) => true,
             PinChange::Remove(_) => false,
         }
@@ -196,7 +200,11 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     } else {
         pin.keep_mark(pruned_mark);
     }
-    txn.put_checked_pin(&pin)?;
+    // An inherited mark can take the metadata past its limit, and such a record cannot be read.
+    if txn.speaks(version::REPINNED_MARKS)? {
+        pin.check().map_err(ApplyError::Answer)?;
+    }
+    txn.put_pin(&pin)?;
     Ok(pin)
 }
 

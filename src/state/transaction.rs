@@ -2,7 +2,6 @@
 
 use super::digest;
 use super::pin::Pin;
-use super::tree::Lookup as _;
 use crate::store::{Applied, StateStore, Table, WriteBatch};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -115,14 +114,6 @@ impl Transaction {
 
     pub(super) fn put_pin(&mut self, pin: &Pin) -> Result<()> {
         self.put(Table::Pins, cid::key(&pin.cid), Some(pin.encode()))
-    }
-
-    /// Stores a pin that may have inherited a mark. That can take its metadata past the limit, and make it unreadable.
-    pub(super) fn put_checked_pin(&mut self, pin: &Pin) -> ApplyResult<()> {
-        if self.speaks(super::version::REPINNED_MARKS)? {
-            pin.check().map_err(ApplyError::Answer)?;
-        }
-        Ok(self.put_pin(pin)?)
     }
 }
 

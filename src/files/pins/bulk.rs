@@ -644,6 +644,7 @@ impl FileService {
         }
         // If two lines have the same CID, the later one wins.
         ready.shared_sort_by_key(|ready| ready.line);
+        let is_fault_of_line = |error: &Error| matches!(error.kind(), Kind::Conflict | Kind::Invalid);
         let mut rest = ready.as_slice();
         while !rest.is_empty() {
             let (now, later) = rest.split_at(fitting(rest));
@@ -653,13 +654,11 @@ impl FileService {
                 if self.local.has_claims() { PinChange::Claim(pins) } else { PinChange::PutMany(pins) };
             match self.local.consensus.propose(Command::Pin(change)).await {
                 Ok(_) => now.iter().for_each(|ready| summary.count(ready)),
-                Err(error) if error.kind() == Kind::Conflict => {
+                Err(error) if is_fault_of_line(&error) => {
                     for ready in now {
                         match self.pins.commit(ready.pin.clone()).await {
                             Ok(_) => summary.count(ready),
-                            Err(error) if error.kind() == Kind::Conflict => {
-                                summary.refuse(ready.line, &error)
-                            }
+                            Err(error) if is_fault_of_line(&error) => summary.refuse(ready.line, &error),
                             Err(error) => return Err(error),
                         }
                     }

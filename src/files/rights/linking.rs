@@ -100,7 +100,11 @@ impl Files {
 
     pub(crate) fn is_marked_private(&self, cid: &Cid) -> Result<bool> {
         super::access::forms_of(cid).try_fold(false, |found, form| {
-            Ok(found || has_private_mark(&self.tree, self.service.local.find(&form)?.as_ref())?)
+            Ok(found
+                || match self.service.local.find(&form)? {
+                    None => self.tree.has_private_pruned_pin(&form)?,
+                    pin => has_private_mark(&self.tree, pin.as_ref())?,
+                })
         })
     }
 

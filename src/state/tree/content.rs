@@ -138,7 +138,9 @@ impl TreeEditor<'_> {
         self.unbundle(&new.cid)?;
         let Some(mut claims) = Claims::load(self.txn, &new.cid)? else {
             let pin = Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new };
-            return self.txn.put_checked_pin(&Pin { mode: PinMode::Recursive, ..pin });
+            // The mark may not fit. No cluster version guards this refusal, since no release can apply such an entry otherwise.
+            pin.check().map_err(ApplyError::Answer)?;
+            return Ok(self.txn.put_pin(&Pin { mode: PinMode::Recursive, ..pin })?);
         };
         if claims.shares.files.is_some_and(|files| files.copies != new.factors()) {
             self.ask_for_review()?;

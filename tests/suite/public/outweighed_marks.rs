@@ -63,7 +63,7 @@ fn moving_in_leaves_a_private_entry_as_it_is() {
     board.runs("private diary; public --all");
     assert_eq!(publish_and_remove(board, "dear diary"), cid);
     let (status, summary) =
-        Login::default().ask(board, "POST /pins?from-service=true&meta-public=true", &cid);
+        Login::default().ask(board, "POST /pins?from-service=true&meta-pinfold.public=true", &cid);
     assert_eq!(status, 200, "{summary}");
     assert_eq!(serde_json::from_str::<Value>(&summary).unwrap()["unchanged"], 1, "{summary}");
     assert_withheld(board, &stranger, &cid, "moved in");
@@ -127,27 +127,63 @@ fn adding_a_pruned_folder_again_leaves_its_remaining_files_private() {
     }
 }
 
+/// Adds a folder, and deletes one of its files for good after the commands in `hiding`. Returns the CIDs of both.
+fn prune(cluster: &Cluster, hiding: &str) -> (String, String) {
+    let board = &cluster.peers[0];
+    let local = cluster.local("papers", &[("letter", "hi"), ("note", "hello"), ("draft", "deleted")]);
+    let folder = board.does(&["add", "-rQ", &local]);
+    let draft = board.does(&["ls", "--cid", "papers/draft"]);
+    board.runs(&format!("{hiding}; public --all; removed --empty"));
+    becomes(false, || board.pinned_cids().contains(&folder));
+    // The board may have collected the deleted file.
+    board.does(&["add", "-r", "--no-pin", &local]);
+    (folder, draft)
+}
+
+const MARKING: &str = "private papers; rm papers/draft";
+
 #[test]
 #[ignore = "slow: CPU time"]
 fn pinning_a_pruned_folder_again_shares_it_only_after_a_public_mark() {
-    for is_request in [false, true] {
+    let restricting = "mv papers ann/papers; rm ann/papers/draft";
+    for (hiding, way) in [
+        (MARKING, "pin"),
+        (MARKING, "request"),
+        (MARKING, "update"),
+        (MARKING, "move in"),
+        (restricting, "pin"),
+    ] {
         let (cluster, stranger) = public_board("--marked");
-        let board = &cluster.peers[0];
-        let local = cluster.local("papers", &[("letter", "hi"), ("note", "hello"), ("draft", "deleted")]);
-        let folder = board.does(&["add", "-rQ", &local]);
-        let draft = board.does(&["ls", "--cid", "papers/draft"]);
-        board.runs("private papers; public --all; rm papers/draft; removed --empty");
-        becomes(false, || board.pinned_cids().contains(&folder));
-        // The board may have collected the deleted file.
-        board.does(&["add", "-r", "--no-pin", &local]);
-        if is_request {
-            request(board, &folder);
-        } else {
-            board.does(&["pin", "add", &folder]);
+        let (board, (folder, draft)) = (&cluster.peers[0], prune(&cluster, hiding));
+        match way {
+            "request" => drop(request(board, &folder)),
+            "update" => {
+                let site = board.add_bytes("site", "a site", &["--no-pin"]);
+                board.runs(&format!("pin add --public {site}; pin update {site} {folder}"));
+            }
+            // A second run finds the pin of the first.
+            "move in" => (0..2).for_each(|_| {
+                let call = "POST /pins?from-service=true&meta-pinfold.public=true";
+                assert_eq!(Login::default().ask(board, call, &folder).0, 200);
+            }),
+            _ => drop(board.does(&["pin", "add", &folder])),
         }
         board.wait_status(&folder, "pinned", 1);
-        assert_withheld(board, &stranger, &draft, "pinned again");
+        assert_withheld(board, &stranger, &draft, &format!("{hiding}: {way}"));
         board.does(&["public", &folder]);
         becomes(true, || stranger.gets(&draft));
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_line_without_room_for_the_mark_costs_only_itself() {
+    let (cluster, _) = public_board("--marked");
+    let (board, (folder, _)) = (&cluster.peers[0], prune(&cluster, MARKING));
+    let other = board.add_bytes("other", "another pin", &["--no-pin"]);
+    let metadata = Value::from_iter((0..1_000).map(|key| (key.to_string(), "x")));
+    let list = format!("{}\n{other}\n", json!({ "cid": folder, "metadata": metadata }));
+    assert!(!board.fed(&["pin", "import", "-"], list.as_bytes()).status.success());
+    let pins = board.pinned_cids();
+    assert!(pins.contains(&other) && !pins.contains(&folder));
 }

@@ -120,10 +120,11 @@ fn a_public_pin_of_a_pruned_private_folder_stays_public_until_it_ends() {
 
 #[test]
 fn a_pin_without_room_for_the_mark_is_refused() {
-    let mut world = pruned(version::REPINNED_MARKS, true);
     let metadata = (0..crate::codec::MAX_METADATA).map(|key| (key.to_string(), String::new())).collect();
     let full = Pin { metadata, ..pin("whole") };
-    assert_eq!(world.try_to([Op::Keep(full.encode()), file(21, ROOT, "again", "whole")]), Err(Kind::Invalid));
-    assert_eq!(world.command(Command::Pin(PinChange::Claim(vec![full]))), Err(Kind::Invalid));
-    assert!(!world.has("whole"));
+    let upload = [Op::Keep(full.encode()), file(21, ROOT, "again", "whole")];
+    assert_eq!(pruned(version::PRUNED_MARKS, true).try_to(upload), Err(Kind::Invalid));
+    let claim = Command::Pin(PinChange::Claim(vec![full]));
+    assert!(!claim.is_never_refused());
+    assert_eq!(pruned(version::REPINNED_MARKS, true).command(claim), Err(Kind::Invalid));
 }
