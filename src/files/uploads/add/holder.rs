@@ -341,7 +341,6 @@ impl Drop for IncomingUpload<'_> {
 
 pub(crate) fn answers(calls: &Handlers<'_, FileService>) {
     calls.bidirectional(&UPLOAD, |service, call| Box::pin(serve(service, call)));
-    super::local_content::answers(calls);
     calls.one(&RECEIVING, |service, _, ()| Box::pin(async { Ok(Arc::strong_count(&service.receiving) > 1) }));
     calls.bidirectional(&compat::uploads::BLOCKS, |service, call| {
         Box::pin(compat::uploads::serve(service, &*service.local.ipfs, call))

@@ -1,31 +1,17 @@
 //! Pins what a client has put into the IPFS node of this peer, once as many boards have it as after any upload.
 
-use super::{BlockUpload, STORE_TIMEOUT};
+use super::BlockUpload;
 use crate::FileService;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
-use futures::stream::{FuturesUnordered, StreamExt as _};
-use futures::FutureExt as _;
-use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_ipfs::unixfs::{links_of, BlockGetter};
 use pinfold_ipfs::{copy_dag, is_unsupported, IpfsPin, LocalPinOutcome};
-use pinfold_net::rpc::Method;
 use pinfold_peer::pins::options::PinOptions;
-use pinfold_peer::rpc::{cid_of, Handlers};
 use pinfold_state::Pin;
 use std::sync::Arc;
-
-/// Has a holder protect an uploaded block from its collections. Takes the CID, and the log index of its pin.
-const PIN_BLOCK: Method<(Vec<u8>, u64), ()> = Method::of_holders("cluster.pin_block", STORE_TIMEOUT);
-
-pub(super) fn answers(calls: &Handlers<'_, FileService>) {
-    calls.one(&PIN_BLOCK, |service, _, (cid, pinned_at)| {
-        Box::pin(async move { service.pin_received_block(cid_of(&cid)?, pinned_at).await })
-    });
-}
 
 impl FileService {
     /// This peer keeps a copy if it may hold any. A pin that is there already keeps its options.
@@ -49,54 +35,17 @@ impl FileService {
             ..self.pins.options_of(&cid, options.clone())?
         };
         let mut upload = BlockUpload::from_here(self, planned).await?;
-        let is_copied = match copy_dag(&*self.uploaded_blocks()?, cid, uploaded, upload.sink()).await {
+        match copy_dag(&*self.uploaded_blocks()?, cid, uploaded, upload.sink()).await {
             // The other holders fetch such content.
-            Err(error) if self.local.ipfs.embedded().is_none() && is_unsupported(&error) => false,
-            copied => copied.map(|()| true)?,
-        };
+            Err(error) if self.local.ipfs.embedded().is_none() && is_unsupported(&error) => {}
+            copied => copied?,
+        }
         let (placed, pending) = upload.finish(cid).await?;
         options.user_allocations = placed.allocations;
         let pin = self.pins.pin(cid, self.pins.options_of(&cid, options)?).await?;
         let shortfall = pending.shortfall;
         pending.done();
-        if is_copied && mode == PinMode::Direct && !pin.is_allocated_to(&self.local.me) {
-            self.pin_block_on_a_holder(&pin).await?;
-        }
         self.pin_in_kubo(&pin, mode).await.map(|()| shortfall)
-    }
-
-    /// Waits until one holder has pinned an uploaded block. If what that block links to is missing, the collection of a
-    /// Kubo that cannot write pins would take it for the root of a dead pin.
-    async fn pin_block_on_a_holder(&self, pin: &Pin) -> Result<()> {
-        let request = &(pin.cid.to_bytes(), self.local.state.applied().index);
-        let ask = |holder: &PeerId| {
-            let asked = self.local.rpc.ask(*holder, &PIN_BLOCK, request);
-            // An older holder pins it in its turn.
-            asked
-                .map(|answer| {
-                    answer.or_else(|error| if PIN_BLOCK.is_unknown(&error) { Ok(()) } else { Err(error) })
-                })
-                .boxed()
-        };
-        let mut answers = FuturesUnordered::from_iter(pin.allocations.iter().map(ask));
-        let mut failure = None;
-        while let Some(answer) = answers.next().await {
-            let Err(error) = answer else { return Ok(()) };
-            failure.get_or_insert(error);
-        }
-        failure.map_or(Ok(()), |error| Err(error.context("no holder has confirmed the upload")))
-    }
-
-    /// Answers [`PIN_BLOCK`].
-    async fn pin_received_block(&self, cid: Cid, pinned_at: u64) -> Result<()> {
-        self.local.consensus.wait_applied(pinned_at).await?;
-        let Some(pin) = self.local.find(&cid)?.filter(|pin| pin.is_allocated_to(&self.local.me)) else {
-            return Err(Error::conflict(format!("{cid} was unpinned or moved meanwhile: upload it again")));
-        };
-        if self.local.ipfs.embedded().is_some() {
-            return self.local.ipfs.get_block(&cid, false).await.map(drop);
-        }
-        self.pin_in_kubo(&pin, self.check_kubo_has(&cid, PinMode::Direct).await?).await
     }
 
     /// Has Kubo pin what was uploaded now, since a collection on Kubo itself could come before the tracker's turn.
