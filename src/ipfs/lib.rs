@@ -210,8 +210,8 @@ pub enum LocalPinOutcome {
 pub enum StoredDag {
     /// Nothing is missing or damaged, as far as pinfold can read the blocks and follow their links.
     MayBeWhole,
-    /// A block is certainly missing, or the node does not accept its CID.
-    Incomplete,
+    /// This block is certainly missing, or the node does not accept its CID.
+    Incomplete(Cid),
     /// A block does not match its CID, or the node serves no blocks.
     Unusable,
 }

@@ -4,10 +4,12 @@
 //! waits for a missing block would hold both up for a whole `pin_timeout`.
 
 use super::queue::{Job, Op};
-use super::runner::{Inner, Tracker};
+use super::runner::{Inner, Tracker, STALL_AFTER};
+use cid::Cid;
 use pinfold_ipfs::StoredDag;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// While this exists, no job starts, and a pin that waits in vain for a block goes back into the queue.
 pub struct JobPause(Arc<Inner>);
@@ -27,16 +29,28 @@ impl Tracker {
     }
 }
 
+/// The block that a running pin was found to lack, and since when.
+#[derive(Default)]
+pub(super) struct AwaitedBlock(Option<(Cid, u64)>);
+
+impl AwaitedBlock {
+    /// Whether a pin that reports no progress lacks its root, or has lacked the same block for [`STALL_AFTER`]. Otherwise it
+    /// may be waiting for a slow disk, or be an update, for which Kubo reports none. The collection would delete its blocks.
+    pub(super) async fn is_overdue(&mut self, inner: &Inner, job: &Job) -> bool {
+        let Ok(Some(pin)) = inner.pin(&job.key) else { return false };
+        let Ok(StoredDag::Incomplete(missing)) = inner.ipfs.inspect_dag(&pin.cid, pin.mode).await else {
+            return false;
+        };
+        let now = inner.now();
+        self.0.take_if(|(awaited, _)| *awaited != missing);
+        let (_, since) = *self.0.get_or_insert((missing, now));
+        missing == pin.cid || Duration::from_millis(now - since) >= STALL_AFTER
+    }
+}
+
 impl Inner {
     pub(super) fn is_paused(&self) -> bool {
         self.pauses.load(SeqCst) > 0
-    }
-
-    /// Whether a pin's content is known to be incomplete. A pin without progress may also be waiting for a slow disk, and
-    /// then has to finish, or the collection would delete its content.
-    pub(super) async fn lacks_block(&self, job: &Job) -> bool {
-        let Ok(Some(pin)) = self.pin(&job.key) else { return false };
-        self.ipfs.inspect_dag(&pin.cid, pin.mode).await == Ok(StoredDag::Incomplete)
     }
 
     /// Replaces a running pin with a queued one. The attempt does not count.

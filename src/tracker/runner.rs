@@ -18,6 +18,7 @@ use super::history::Continuity;
 use super::intents::Intents;
 use super::lost_copies::LostCopies;
 use super::outcome::conclude;
+use super::pause::AwaitedBlock;
 use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
 use super::presence::{NodePresence, Outage};
 use super::probing::{self, ProbePass, ProbeRequests};
@@ -59,7 +60,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// then.
 const FIRST_BLOCK_WAIT: Duration = Duration::from_secs(1);
 /// The same limit for a pin that has received blocks and then stalls.
-const STALL_AFTER: Duration = Duration::from_secs(5);
+pub(super) const STALL_AFTER: Duration = Duration::from_secs(5);
 /// Interval between progress checks of a running pin.
 const STALL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// No jobs start while pins arrive by the hundreds, which speeds up commits. Such a flood is over after a
@@ -909,14 +910,14 @@ impl LastProgress {
     }
 }
 
-/// Makes a pin without progress give up its worker while others wait. Ends when the pin was replaced.
+/// Makes a pin without progress give up its worker while others wait, and make way for a collection. Ends when the pin was replaced.
 async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
-    let mut delay = FIRST_BLOCK_WAIT;
+    let (mut delay, mut awaited) = (FIRST_BLOCK_WAIT, AwaitedBlock::default());
     loop {
         runtime::sleep(delay).await;
         delay = STALL_POLL_INTERVAL;
         let blocks_collection = || inner.is_paused() && moved.time_to_stall(inner.now()).is_zero();
-        if blocks_collection() && inner.lacks_block(job).await && blocks_collection() {
+        if blocks_collection() && awaited.is_overdue(inner, job).await && blocks_collection() {
             inner.postpone(job);
         }
         let now = inner.now();

@@ -342,10 +342,11 @@ fn a_failed_read_is_neither_a_missing_block_nor_a_damaged_one() {
         (ScriptedReply::Json("hello".into()), Some(StoredDag::MayBeWhole)),
         (ScriptedReply::Json("hellO".into()), Some(StoredDag::Unusable)),
         (error("block in storage has different hash than requested"), Some(StoredDag::Unusable)),
-        (error("block was not found locally"), Some(StoredDag::Incomplete)),
-        (error("it is blocked and cannot be provided"), Some(StoredDag::Incomplete)),
+        (error("block was not found locally"), Some(StoredDag::Incomplete(block))),
+        (error("it is blocked and cannot be provided"), Some(StoredDag::Incomplete(block))),
         (ScriptedReply::Json("x".repeat(MAX_BLOCK + 1)), Some(StoredDag::MayBeWhole)),
         (error("input/output error"), None),
+        (error(&format!("read {}: input/output error", "/folder".repeat(100))), None),
         (error("too many open files"), None),
     ] {
         let fake = FakeDaemon::start(&[
@@ -370,7 +371,7 @@ fn a_second_look_at_an_incomplete_dag_reads_only_the_missing_block() {
     ]);
     let kubo = kubo(&fake);
     for _ in 0..2 {
-        assert_eq!(block_on(kubo.inspect_dag(&root, PinMode::Recursive)), Ok(StoredDag::Incomplete));
+        assert_eq!(block_on(kubo.inspect_dag(&root, PinMode::Recursive)), Ok(StoredDag::Incomplete(missing)));
     }
     assert_eq!([stored, missing].map(|cid| fake.count(&cid.to_string())), [1, 2]);
     assert_eq!(block_on(kubo.inspect_dag(&root, PinMode::Direct)), Ok(StoredDag::MayBeWhole));

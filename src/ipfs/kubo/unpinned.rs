@@ -42,7 +42,7 @@ impl Kubo {
         let known = self.missing.0.lock().get(root).copied();
         if let (Some(missing), PinMode::Recursive) = (known, mode) {
             if self.read_if_available(&missing).await == Ok(None) {
-                return Ok(StoredDag::Incomplete);
+                return Ok(StoredDag::Incomplete(missing));
             }
         }
         let mut walk = DagWalk::new();
@@ -57,7 +57,7 @@ impl Kubo {
                     if cid != *root {
                         self.missing.remember(*root, cid);
                     }
-                    return Ok(StoredDag::Incomplete);
+                    return Ok(StoredDag::Incomplete(cid));
                 }
                 Err(error) if error.kind() == Kind::Ipfs || error.message().contains(IO_ERROR) => {
                     failed_read.get_or_insert(error);

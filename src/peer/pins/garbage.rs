@@ -4,7 +4,7 @@
 //! asks here first ([`WantedContent`]). It must never use a state that may lack what a majority has
 //! acknowledged, or miss content that was unpinned before the collection was requested.
 
-use super::waiting_pins::{Pass, PinsAtRisk};
+use super::waiting_pins::{Pass, PinFailures};
 use super::PinService;
 use crate::placement::leftovers::Deletion;
 use crate::placement::repin::CollectionGuard;
@@ -182,12 +182,12 @@ impl PinService {
         drop(take_turn()?);
         self.check_links().await?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
-        let mut risks = PinsAtRisk::default();
-        self.pin_what_is_here(Pass::First, &mut risks).await?;
+        let mut failures = PinFailures::default();
+        self.pin_what_is_here(Pass::First, &mut failures).await?;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
         let turn = wait_for_turn(|| std::future::ready(take_turn())).await?;
-        self.pin_what_is_here(Pass::Last, &mut risks).await?;
-        self.check_no_last_copies(&risks).await?;
+        self.pin_what_is_here(Pass::Last, &mut failures).await?;
+        self.check_no_last_copies(&failures).await?;
         // Not earlier: until now, the tracker saves the content of new pins. A lower cluster takes pins while it collects.
         let pause = (!self.local.ipfs.is_cluster()).then(|| self.local.tracker().pause_jobs());
         let removed = self.local.ipfs.gc().await?;
@@ -231,13 +231,13 @@ impl PinService {
 
     /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while
     /// some must stay.
-    async fn check_no_last_copies(&self, risks: &PinsAtRisk) -> Result<()> {
+    async fn check_no_last_copies(&self, failures: &PinFailures) -> Result<()> {
         let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
         let mut pages = self.local.pages_of_pins(PAGE, |pins| pins);
         let mut last_copy = None;
         while let Some(pins) = pages.try_next().await? {
             let checks = pins.into_iter().map(|pin| async move {
-                let would_drop = if risks.contains(&pin.cid) {
+                let would_drop = if failures.is_at_risk(&pin.cid) {
                     !plan::covers(self.local.ipfs.pin_state(&pin.cid).await?, pin.mode, None)
                 } else {
                     self.daemon_would_drop(&pin).await?
@@ -257,7 +257,7 @@ impl PinService {
             last_copy = last_copy.or(cids.into_iter().find(|cid| !releasable.contains(cid)));
         }
         if let Some(cid) = last_copy {
-            if let Some(refusal) = risks.refusal(&cid) {
+            if let Some(refusal) = failures.refusal(&cid) {
                 return Err(refusal);
             }
             return Err(Error::conflict(here(format!(

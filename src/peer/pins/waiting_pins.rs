@@ -6,9 +6,9 @@ use cid::Cid;
 use futures::{StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_ipfs::{IpfsPin, LocalPinOutcome, StoredDag};
-use pinfold_state::PinMode;
-use pinfold_tracker::{plan, StatusFilter};
-use std::collections::HashMap;
+use pinfold_state::{Pin, PinMode};
+use pinfold_tracker::StatusFilter;
+use std::collections::{HashMap, HashSet};
 
 /// How often a daemon is asked to pin content that it has in full. A read may have failed only the first time.
 const PIN_ATTEMPTS: usize = 2;
@@ -30,30 +30,43 @@ struct Risk {
     remedy: &'static str,
 }
 
-/// Plain pins that end the collection unless another board verifies its copy.
-#[derive(Default)]
-pub(super) struct PinsAtRisk(HashMap<Cid, Risk>);
+enum Failure {
+    /// A plain fetch, which ends the collection unless another board verifies its copy.
+    AtRisk(Risk),
+    /// Another pin, whose blocks `check_no_last_copies` guards anyway.
+    TimedOut,
+}
 
-impl PinsAtRisk {
-    fn add(&mut self, cid: Cid, risk: Risk) -> Result<()> {
-        if self.0.len() == MAX_AT_RISK {
-            let Risk { cause, remedy } = risk;
-            return Err(Error::conflict(format!(
-                "nothing was collected, because the IPFS daemon {cause}, and has failed at {MAX_AT_RISK} other pins, too \
-                 many to ask other boards about: {remedy}"
-            )));
+/// The pins that the daemon is not asked for again.
+#[derive(Default)]
+pub(super) struct PinFailures {
+    at_risk: HashMap<Cid, Risk>,
+    /// Few, since each has taken a whole `pin_timeout`.
+    timed_out: HashSet<Cid>,
+}
+
+impl PinFailures {
+    fn add(&mut self, cid: Cid, failure: Failure) -> Result<()> {
+        match failure {
+            Failure::AtRisk(Risk { cause, remedy }) if self.at_risk.len() == MAX_AT_RISK => {
+                return Err(Error::conflict(format!(
+                    "nothing was collected, because the IPFS daemon {cause}, and has failed at {MAX_AT_RISK} other pins, \
+                     too many to ask other boards about: {remedy}"
+                )));
+            }
+            Failure::AtRisk(risk) => drop(self.at_risk.insert(cid, risk)),
+            Failure::TimedOut => drop(self.timed_out.insert(cid)),
         }
-        self.0.insert(cid, risk);
         Ok(())
     }
 
-    pub(super) fn contains(&self, cid: &Cid) -> bool {
-        self.0.contains_key(cid)
+    pub(super) fn is_at_risk(&self, cid: &Cid) -> bool {
+        self.at_risk.contains_key(cid)
     }
 
     /// The error for a pin at risk of which no other board has verified a copy.
     pub(super) fn refusal(&self, cid: &Cid) -> Option<Error> {
-        let Risk { cause, remedy } = self.0.get(cid)?;
+        let Risk { cause, remedy } = self.at_risk.get(cid)?;
         Some(Error::conflict(format!(
             "nothing was collected, because the IPFS daemon {cause}, and no other board has verified a copy yet: try again \
              later if another board has one; otherwise {remedy}, or remove that pin"
@@ -74,68 +87,67 @@ enum PinAttempt {
 impl PinService {
     /// Has the IPFS daemon pin every pending or failed pin whose content it already has in full. These may be
     /// the only copies, and may be far back in the queue.
-    pub(super) async fn pin_what_is_here(&self, pass: Pass, risks: &mut PinsAtRisk) -> Result<()> {
+    pub(super) async fn pin_what_is_here(&self, pass: Pass, failures: &mut PinFailures) -> Result<()> {
         let filter = StatusFilter::parse("pin_queued,pinning,pin_error,unexpectedly_unpinned")?;
         let mut pages = self.local.tracker().rows(filter).pages(PAGE);
         while let Some(page) = pages.try_next().await? {
             let cids = page.iter().filter_map(|row| Cid::try_from(row.key.as_slice()).ok());
             let attempts = Vec::from_iter(
-                cids.filter(|cid| !risks.contains(cid))
+                cids.filter(|cid| !failures.is_at_risk(cid) && !failures.timed_out.contains(cid))
                     .map(|cid| async move { (cid, self.pin_before_collection(cid, pass).await) }),
             );
             let attempts: Vec<_> =
                 futures::stream::iter(attempts).buffer_unordered(PINS_AT_ONCE).collect().await;
             for (cid, attempt) in attempts {
-                attempt?.map_or(Ok(()), |risk| risks.add(cid, risk))?;
+                attempt?.map_or(Ok(()), |failure| failures.add(cid, failure))?;
             }
         }
         Ok(())
     }
 
-    /// Pins all of a pin's content if that is here. Otherwise it pins the root of a plain fetch, which may be an upload
-    /// whose links have not arrived.
-    async fn pin_before_collection(&self, cid: Cid, pass: Pass) -> Result<Option<Risk>> {
+    async fn pin_before_collection(&self, cid: Cid, pass: Pass) -> Result<Option<Failure>> {
         let ipfs = &self.local.ipfs;
         let Some(pin) = self.local.find(&cid)? else { return Ok(None) };
         let state = ipfs.pin_state(&cid).await?;
-        if ipfs.is_cluster() {
-            if pass == Pass::Last {
-                self.local.tracker().pin_if_here(&cid, pin.mode).await?;
-            }
+        if !ipfs.is_cluster() && self.is_plain_fetch(&pin)? {
+            return Ok(self.pin_plain_fetch(&pin, state, pass).await?.map(Failure::AtRisk));
+        }
+        if ipfs.is_cluster() && pass == Pass::First {
             return Ok(None);
         }
-        let has_root_pin = state == IpfsPin::Direct;
-        if plan::covers(state, pin.mode, None)
-            || !has_root_pin && self.lacks_block(&cid, PinMode::Direct).await
-        {
+        let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
+        Ok((outcome == LocalPinOutcome::TimedOut).then_some(Failure::TimedOut))
+    }
+
+    /// Pins all of the content if that is here. Otherwise it pins the root, which may be an upload whose links have not arrived.
+    async fn pin_plain_fetch(&self, pin: &Pin, state: IpfsPin, pass: Pass) -> Result<Option<Risk>> {
+        let (cid, has_root_pin) = (&pin.cid, state == IpfsPin::Direct);
+        if state == IpfsPin::Recursive || !has_root_pin && self.lacks_block(cid, PinMode::Direct).await {
             return Ok(None);
         }
-        let is_plain = self.is_plain_fetch(&pin)?;
         // For a missing block below the root, Kubo waits a whole `pin_timeout`, so it is asked only once.
         let was_asked = has_root_pin || pass == Pass::Last;
-        let attempt = if was_asked && self.lacks_block(&cid, pin.mode).await {
-            PinAttempt::Impossible
-        } else {
-            self.pin_if_whole(&cid, pin.mode).await?
-        };
-        Ok(match attempt {
-            // `check_no_last_copies` guards what this board may have held.
-            _ if !is_plain => None,
-            PinAttempt::AtRisk(risk) | PinAttempt::Unwritten(risk) => Some(risk),
-            PinAttempt::Impossible if pin.mode == PinMode::Recursive && !has_root_pin => {
-                match self.pin_if_whole(&cid, PinMode::Direct).await? {
-                    PinAttempt::AtRisk(risk) => Some(risk),
-                    // A dead pin must not block the collection that makes room on a full disk. The root of an
-                    // acknowledged upload has a pin on some holder already.
-                    _ => None,
-                }
+        if pin.mode == PinMode::Recursive && !(was_asked && self.lacks_block(cid, PinMode::Recursive).await) {
+            match self.pin_if_whole(cid, PinMode::Recursive).await? {
+                PinAttempt::Pinned => return Ok(None),
+                PinAttempt::AtRisk(risk) | PinAttempt::Unwritten(risk) => return Ok(Some(risk)),
+                PinAttempt::Impossible => {}
             }
-            PinAttempt::Pinned | PinAttempt::Impossible => None,
+        }
+        if has_root_pin {
+            return Ok(None);
+        }
+        Ok(match self.pin_if_whole(cid, PinMode::Direct).await? {
+            PinAttempt::Unwritten(risk) if pin.mode == PinMode::Direct => Some(risk),
+            PinAttempt::AtRisk(risk) => Some(risk),
+            // A dead pin must not block the collection that makes room on a full disk. The board that has acknowledged an
+            // upload keeps its root: with a pin if it is a holder, and otherwise as a last copy.
+            _ => None,
         })
     }
 
     async fn lacks_block(&self, cid: &Cid, mode: PinMode) -> bool {
-        self.local.ipfs.inspect_dag(cid, mode).await == Ok(StoredDag::Incomplete)
+        matches!(self.local.ipfs.inspect_dag(cid, mode).await, Ok(StoredDag::Incomplete(_)))
     }
 
     async fn pin_if_whole(&self, cid: &Cid, mode: PinMode) -> Result<PinAttempt> {
@@ -147,7 +159,7 @@ impl PinService {
             }
             match self.local.ipfs.inspect_dag(cid, mode).await {
                 Ok(StoredDag::MayBeWhole) => {}
-                Ok(StoredDag::Incomplete | StoredDag::Unusable) => return Ok(PinAttempt::Impossible),
+                Ok(StoredDag::Incomplete(_) | StoredDag::Unusable) => return Ok(PinAttempt::Impossible),
                 Err(error) => {
                     return Ok(PinAttempt::AtRisk(Risk {
                         cause: format!("can neither pin nor read {cid} ({error})"),
@@ -181,14 +193,14 @@ mod tests {
     fn a_refusal_speaks_of_verified_copies_only_if_other_boards_were_asked() {
         let cid =
             |number: usize| Cid::new_v1(0x55, Multihash::wrap(0, &number.to_be_bytes()).expect("short"));
-        let risk = || Risk { cause: "cannot write a pin".into(), remedy: "restart it" };
-        let mut risks = PinsAtRisk::default();
+        let risk = || Failure::AtRisk(Risk { cause: "cannot write a pin".into(), remedy: "restart it" });
+        let mut failures = PinFailures::default();
         for number in 0..MAX_AT_RISK {
-            risks.add(cid(number), risk()).expect("within the limit");
+            failures.add(cid(number), risk()).expect("within the limit");
         }
-        let asked = risks.refusal(&cid(0)).expect("at risk");
+        let asked = failures.refusal(&cid(0)).expect("at risk");
         assert!(asked.message().contains("no other board has verified"), "{asked}");
-        let unasked = risks.add(cid(MAX_AT_RISK), risk()).expect_err("too many");
+        let unasked = failures.add(cid(MAX_AT_RISK), risk()).expect_err("too many");
         assert!(unasked.message().ends_with("too many to ask other boards about: restart it"), "{unasked}");
     }
 }

@@ -8,7 +8,7 @@ use crate::support::disk::SmallDisk;
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
 use crate::support::node_cluster::{Node, NodeCluster};
-use crate::support::proxied::{ipfs, Proxied};
+use crate::support::proxied::{ipfs, ipfs_ok, Proxied};
 use serde_json::json;
 use std::io::Write as _;
 use std::path::Path;
@@ -305,20 +305,49 @@ fn uploads_go_on_while_a_collection_waits_for_an_incomplete_folder() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_put_through_a_board_that_is_no_holder_needs_a_holders_pin() {
-    let Some(mut fold) = Proxied::of(2) else { return };
-    let Some(_disk) = fill_pin_disk(&mut fold.kubos[1], &fold.cluster.path("small")) else { return };
-    let (board, file) = (fold.peer(0), fold.cluster.path("links"));
-    let put = |number| {
-        std::fs::write(&file, json!([{ "/": cid_of(number) }]).to_string()).unwrap();
-        let root = fold.kubos[0].ok(&["dag", "put", file.to_str().unwrap()]);
-        // A pin that is there already keeps its holders.
-        board.json("POST", &format!("/pins/{root}?replication=1&user-allocations={}", fold.peer(1).id()));
-        let output = ipfs(board, &["dag", "put", "--pin", file.to_str().unwrap()]).output().unwrap();
-        assert!(!output.status.success() || fold.kubos[1].has_pinned(&root, "direct"), "put {number}");
-        (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+fn a_board_that_is_no_holder_keeps_a_put_that_the_holder_cannot_pin() {
+    let Some(mut fold) = Proxied::with(2, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into();
+    }) else {
+        return;
     };
-    let refusal = (0..100).find_map(put).expect("a refusal");
-    assert!(refusal.contains("restart Kubo"), "{refusal}");
+    let Some(_disk) = fill_pin_disk(&mut fold.kubos[1], &fold.cluster.path("small")) else { return };
+    let (board, holder, file) = (fold.peer(0), fold.peer(1), fold.cluster.path("links"));
+    let full = &fold.kubos[1];
+    let filler = |number: u32| full.add(number.to_string().as_bytes(), &["--pin=false"]);
+    assert!((0..100).any(|number| !full.output(&["pin", "add", &filler(number)]).status.success()));
+    std::fs::write(&file, json!([{ "/": cid_of(1) }]).to_string()).unwrap();
+    let root = fold.kubos[0].ok(&["dag", "put", file.to_str().unwrap()]);
+    // A pin that is there already keeps its holders.
+    board.json("POST", &format!("/pins/{root}?replication=1&user-allocations={}", holder.id()));
+    assert_eq!(ipfs_ok(board, &["dag", "put", "--pin", file.to_str().unwrap()]).trim(), root);
+    holder.does(&["ipfs", "gc", "--local"]);
+    board.refuses(&["ipfs", "gc", "--local"], "would drop its blocks");
+    fold.kubos[0].ok(&["--offline", "block", "stat", &root]);
     fold.kubos[1].kill();
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let texts = ["one", "two", "three", "four"];
+    let parts = texts.map(|text| kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]));
+    let (old, new) = (put_block(&fold, "old", &[]), put_links(&fold, &parts.each_ref().map(String::as_str)));
+    kubo.ok(&["pin", "add", "--recursive=false", &new]);
+    put_block(&fold, texts[0], &[]);
+    board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {new}"));
+    board.wait_status(&new, "pinning", 1);
+    std::thread::scope(|scope| {
+        let collection = scope.spawn(|| board.does(&["ipfs", "gc", "--local"]));
+        becomes(true, || kubo.ok(&["diag", "cmds"]).contains("repo/gc"));
+        for text in &texts[1..] {
+            // The source is slow, but never stalls.
+            std::thread::sleep(std::time::Duration::from_millis(1_500));
+            put_block(&fold, text, &[]);
+        }
+        collection.join().unwrap();
+    });
+    assert!(kubo.has_pinned(&new, "recursive"));
 }
