@@ -152,7 +152,7 @@ impl CommandFamily for PinChange {
 fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(ApplyError::Answer)?;
-    let pruned_mark = tree::pruned_mark(txn, &pin.cid, version::REPINNED_MARKS)?;
+    let inherited = tree::inherited_mark(txn, &pin.cid, tree::NewClaim::Pin)?;
     if let Some(mut claims) = Claims::load(txn, &pin.cid)? {
         if claims.is_indexed
             && claims.record.mode == PinMode::Recursive
@@ -188,7 +188,7 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
         if claims.is_indexed {
             pin.keep_mark(claims.record.replaced_mark());
         }
-        pin.keep_mark(pruned_mark);
+        pin.keep_mark(inherited);
         let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
         // A deepened pin can outlast its requests, and a mark has to end its row.
         let is_deepened = claims.is_deepened && txn.speaks(version::REQUESTED_DEPTH)?;
@@ -198,7 +198,7 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
         }
         pin.requests = claims.record.requests;
     } else {
-        pin.keep_mark(pruned_mark);
+        pin.keep_mark(inherited);
     }
     // An inherited mark can take the metadata past its limit, and such a record cannot be read.
     if txn.speaks(version::REPINNED_MARKS)? {

@@ -348,8 +348,8 @@ impl CommandFamily for RequestChange {
 
 pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
     let mut new = new.as_stored();
-    let pruned_mark = tree::pruned_mark(txn, &new.cid, version::REPINNED_MARKS)?;
-    new.keep_mark(pruned_mark);
+    let inherited = tree::inherited_mark(txn, &new.cid, tree::NewClaim::Pin)?;
+    new.keep_mark(inherited);
     let share = ClaimShare { copies: new.factors(), public: None };
     let holders = new.allocations.clone();
     let claims = Claims::load(txn, &new.cid)?;
@@ -378,7 +378,7 @@ pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
             claims.deepen_for_request();
         }
         let requests = claims.shares.requests.insert(ClaimShare::joined(claims.shares.requests, share));
-        requests.public = requests.public.or(pruned_mark);
+        requests.public = requests.public.or(inherited);
         claims.add_holders(&holders);
         return Ok(Event::Pinned(Arc::new(claims.keep(txn)?)));
     }

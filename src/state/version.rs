@@ -157,7 +157,7 @@ pub const CHANGED_FOLDERS: u16 = 36;
 /// From this version on, the files of a pruned folder keep their private mark when another pin of that folder takes over.
 pub const PRUNED_MARKS: u16 = 37;
 
-/// From this version on, a plain pin or a request of a pruned folder's CID gets the private mark of that folder's files.
+/// From this version on, a new claim on the CID of a private folder that has been pruned or split gets a private mark.
 pub const REPINNED_MARKS: u16 = 38;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they

@@ -102,7 +102,7 @@ impl Files {
         super::access::forms_of(cid).try_fold(false, |found, form| {
             Ok(found
                 || match self.service.local.find(&form)? {
-                    None => self.tree.has_private_pruned_pin(&form)?,
+                    None => self.tree.was_private_folder(&form)?,
                     pin => has_private_mark(&self.tree, pin.as_ref())?,
                 })
         })

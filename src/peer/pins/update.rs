@@ -62,8 +62,8 @@ impl PinService {
             target => self.updated_mark(&record, target.as_ref())?.filter(|is_public| is_shown || !is_public),
         };
         // The target has no pin that would show this mark.
-        let is_pruned = target.is_none() && tree.has_private_pruned_pin(&cid)?;
-        let mark = if is_pruned { Some(false) } else { mark };
+        let inherits_mark = target.is_none() && tree.was_private_folder(&cid)?;
+        let mark = if inherits_mark { Some(false) } else { mark };
         let is_repeated =
             record.only_requested && target.is_some_and(|target| succeeds_plain_pin(&target, source));
         if is_repeated && options.name.is_empty() && options.expire_at.is_none() {

@@ -4,12 +4,12 @@
 //! permanently, a pin of the remaining content takes over, and one row maps the old CID to it.
 
 use super::apply::{changed, refuse, TreeEditor};
-use super::{has_private_mark, rows, EntryId, LeaderNote, Lookup, StoredCid, Tree};
+use super::{has_private_mark, rows, EntryId, LeaderNote, Lookup, StoredCid};
 use crate::claims::Claims;
 use crate::codec::{check_cid, FORMAT_9};
 use crate::store::record;
 use crate::transaction::{ApplyResult, Transaction};
-use crate::{version, ClaimShares, Event, Pin, PinReader};
+use crate::{version, ClaimShares, Event, Pin};
 use cid::Cid;
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
@@ -44,37 +44,17 @@ pub fn split_folders(state: &impl Lookup, cid: &Cid) -> Result<Vec<EntryId>> {
     rows.iter().filter(|(_, row)| *row == wanted).map(|(key, _)| Ok(rows::split_id(key)?.0)).collect()
 }
 
-/// The pin that keeps the rest of a pruned folder, given the CID that the folder was added with.
-pub(super) fn pruned_pin(state: &impl Lookup, keeper: &Cid) -> Result<Option<Cid>> {
-    Ok(Some(state.bundle(keeper)?.pin.0).filter(|pruned| pruned != keeper))
-}
-
 /// Whether the files of a pin have a private mark, even if the public mark of another claim outweighs it for now.
-fn is_private(record: Option<Pin>, state: &impl Lookup) -> Result<bool> {
+pub(super) fn is_private(record: Option<&Pin>, state: &impl Lookup) -> Result<bool> {
     let Some(record) = record else { return Ok(false) };
-    let files = ClaimShares::of(state, &record)?.files;
-    Ok(files.is_some_and(|files| files.public == Some(false)) || has_private_mark(state, Some(&record))?)
-}
-
-/// The private mark of a [`pruned_pin`], for a new claim on its keeper. That kind of claim inherits the mark from cluster
-/// version `since` on.
-pub(crate) fn pruned_mark(txn: &mut Transaction, keeper: &Cid, since: u16) -> Result<Option<bool>> {
-    let Some(pruned) = pruned_pin(&*txn, keeper)? else { return Ok(None) };
-    Ok((txn.speaks(since)? && is_private(txn.pin(&pruned)?, &*txn)?).then_some(false))
-}
-
-impl Tree {
-    /// Whether a folder that was added with this CID has been pruned, and its files have a private mark.
-    pub fn has_private_pruned_pin(&self, keeper: &Cid) -> Result<bool> {
-        let Some(pruned) = pruned_pin(self, keeper)? else { return Ok(false) };
-        is_private(PinReader::new(self.0.clone()).get(&pruned)?, self)
-    }
+    let files = ClaimShares::of(state, record)?.files;
+    Ok(files.is_some_and(|files| files.public == Some(false)) || has_private_mark(state, Some(record))?)
 }
 
 /// Passes the private mark of a pin on to the pruned pins that are about to replace it.
 pub(crate) fn mark_next_pins(txn: &mut Transaction, pin: &Cid) -> ApplyResult<Vec<Event>> {
     let mut events = Vec::new();
-    if !txn.speaks(version::PRUNED_MARKS)? || !is_private(txn.pin(pin)?, &*txn)? {
+    if !txn.speaks(version::PRUNED_MARKS)? || !is_private(txn.pin(pin)?.as_ref(), &*txn)? {
         return Ok(events);
     }
     for keeper in txn.keepers(pin)? {

@@ -5,9 +5,11 @@
 //! are one of its [claims](crate::ClaimShares).
 
 use super::apply::{refuse, TreeEditor};
+use super::bundle::is_private;
+use super::former_pins::{forget_split, inherited_mark, note_split, NewClaim};
 use super::{
-    is_common, pruned_mark, rows, Bundle, Claim, Entry, EntryId, LeaderNote, Lookup, Node, NodePath,
-    ReplicationFactors, RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
+    is_common, Bundle, Claim, Entry, EntryId, LeaderNote, Lookup, Node, NodePath, ReplicationFactors,
+    RestoreLookup as _, StoredCid, DISCARDED, LINKED, ROOT,
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
@@ -44,8 +46,8 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
     part
 }
 
-/// Most entries that [`has_common_user`] looks at. It runs for each file of a split, while the log is applied.
-const SEARCHED_USERS: usize = 32;
+/// Most users of a pin that are searched while the log is applied. [`has_common_user`] does so for each file of a split.
+pub(super) const SEARCHED_USERS: usize = 32;
 
 /// Whether a file that leaves its folder's pin takes that pin's private mark along. It does not if a common folder has
 /// the same content, since the mark would hide that too. In doubt, the content stays private.
@@ -134,7 +136,7 @@ impl TreeEditor<'_> {
     /// The holders of `new` have the content, so they are added to the existing holders, which may be gone.
     fn claim_for_files(&mut self, mut new: Pin) -> ApplyResult<()> {
         self.announced.insert(new.cid);
-        new.keep_mark(pruned_mark(self.txn, &new.cid, version::PRUNED_MARKS)?);
+        new.keep_mark(inherited_mark(self.txn, &new.cid, NewClaim::Entry)?);
         self.unbundle(&new.cid)?;
         let Some(mut claims) = Claims::load(self.txn, &new.cid)? else {
             let pin = Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new };
@@ -210,6 +212,7 @@ impl TreeEditor<'_> {
 
     pub(super) fn split(&mut self, cid: &Cid) -> ApplyResult<()> {
         let Some(mut whole) = self.txn.pin(cid)? else { return Ok(()) };
+        let is_marked = is_private(Some(&whole), &*self.txn)?;
         whole.set_mark(self.mark_of(&whole)?);
         for id in self.txn.users(cid, None, Command::MAX_BATCH)? {
             let mut path = self.indexed(id)?;
@@ -227,7 +230,7 @@ impl TreeEditor<'_> {
             *self.dirty_pins.entry(keeper.0).or_default() |= hides_file;
             let is_top = path.above.last().is_none_or(|folder| folder.keeper != old.keeper);
             if self.has_claims && is_top && old.is_folder() {
-                self.txn.put(Table::Meta, rows::split_folder(old.id), Some(keeper.0.to_bytes()))?;
+                note_split(self.txn, old.id, &keeper.0, is_marked)?;
             }
             let mut new = old.clone();
             if self.has_claims && old.is_bundled() {
@@ -395,7 +398,7 @@ impl TreeEditor<'_> {
         let node = self.detach(path)?;
         self.mark_pins_dirty(&node, true);
         if node.is_folder() {
-            self.txn.replace(rows::split_folder(node.id), None)?;
+            forget_split(self.txn, node.id)?;
         }
         if node.is_folder() || node.is_bundled() {
             self.forget_unfinished(&node)?;

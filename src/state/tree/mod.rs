@@ -61,6 +61,7 @@ mod dormant;
 mod entry;
 mod expiry;
 mod former_access;
+mod former_pins;
 pub mod hidden_garbage;
 mod lineage;
 mod link;
@@ -90,7 +91,7 @@ mod unlisted;
 
 pub use attributes::{AttributeRecord, FormerAttributes};
 pub use audit::TreeAudit;
-pub(super) use bundle::{mark_next_pins, pruned_mark};
+pub(super) use bundle::mark_next_pins;
 pub use bundle::{split_folders, unsettled, Bundle};
 pub use change::{EntrySetting, ExpectedEntry, FileEvent, Op, OpBatch, TreeChange};
 pub(super) use claim::mark_added;
@@ -105,6 +106,7 @@ pub use entry::{
     ReplicationFactors, StoredCid, Viewer, MAX_SIZE,
 };
 pub(super) use expiry::{move_added_expiry, move_link_expiry};
+pub(super) use former_pins::{inherited_mark, NewClaim};
 pub use lineage::Lineage;
 pub use link::{LinkTarget, LinkTerms};
 pub(super) use live_marks::live_mark_of_claims;

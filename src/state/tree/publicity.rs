@@ -1,10 +1,9 @@
 //! Whether a pin is public, by its marks and by the entries that need it. All calls block.
 
-use super::bundle::pruned_pin;
 use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::{
     deleted_files, direct_pins, has_private_mark, is_common, unfinished_folders, EntryId, Lookup as _,
-    NodePath, RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, REMOVED, ROOT,
+    NodePath, RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, ROOT,
 };
 use crate::roster::Roster;
 use crate::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader};
@@ -91,9 +90,7 @@ pub fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref())
             || is_private_preview(pin, &node_path, tree)?)
-    })? || tree.is_hidden_by_restore(&pin.cid)?
-        || pruned_pin(tree, &pin.cid)?
-            .map_or(Ok(false), |rest| has_private_file(&rest, &[ROOT, REMOVED], tree))?;
+    })? || tree.is_hidden_by_restore(&pin.cid)?;
     if !has_private && pin.has_open_claim_in(tree)? && !direct_pins::depends_on_files(tree, &pin.cid)? {
         return Ok(true);
     }

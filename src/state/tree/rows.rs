@@ -19,6 +19,7 @@
 //! | `t/y`, CID | its [`RestoreClaim`](super::RestoreClaim) |
 //! | `t/z`, id | the format: no restore brings back this link or public mark |
 //! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
+//! | `t/p`, CID, id | the reverse of `t/s`: 1 if that [former pin](super::former_pins) had a private mark, or else nothing |
 //! | `t/l`, line, id | nothing: this link follows a version of that file |
 //! | `t/m`, log index, id | the [`FormerPlace`](super::FormerPlace) of an entry that was moved |
 //! | `t/o`, id, log index | the [`FormerAttributes`](super::FormerAttributes) of an entry |
@@ -45,6 +46,7 @@ pub(super) const HIDDEN_GARBAGE: &[u8] = b"t/g";
 pub(super) const RESTRICTED_DISCARD: &[u8] = b"t/h";
 pub(super) const DEEPENED: &[u8] = b"t/u";
 pub(super) const SPLIT: &[u8] = b"t/s";
+pub(super) const FORMER_PIN: &[u8] = b"t/p";
 pub(super) const LINK: &[u8] = b"t/l";
 pub(super) const MOVED: &[u8] = b"t/m";
 pub(super) const ATTRIBUTES: &[u8] = b"t/o";
@@ -115,6 +117,14 @@ pub(super) fn keeper(pin: &Cid, keeper: &Cid) -> Vec<u8> {
 
 pub(super) fn split_folder(id: EntryId) -> Vec<u8> {
     [SPLIT, &id.to_be_bytes()].concat()
+}
+
+pub(super) fn former_pins(cid: &Cid) -> Vec<u8> {
+    [FORMER_PIN, &cid.to_bytes()].concat()
+}
+
+pub(super) fn former_pin(cid: &Cid, folder: EntryId) -> Vec<u8> {
+    [&former_pins(cid)[..], &folder.to_be_bytes()].concat()
 }
 
 pub(super) fn split_cid(bytes: &[u8]) -> Result<Cid> {

@@ -133,7 +133,12 @@ fn prune(cluster: &Cluster, hiding: &str) -> (String, String) {
     let local = cluster.local("papers", &[("letter", "hi"), ("note", "hello"), ("draft", "deleted")]);
     let folder = board.does(&["add", "-rQ", &local]);
     let draft = board.does(&["ls", "--cid", "papers/draft"]);
-    board.runs(&format!("{hiding}; public --all; removed --empty"));
+    board.runs(hiding);
+    // On `--all`, a file in Removed has the folder split. Otherwise it is pruned once that file is gone.
+    if hiding.contains("--all") {
+        becomes(false, || board.pinned_cids().contains(&folder));
+    }
+    board.runs("public --all; removed --empty");
     becomes(false, || board.pinned_cids().contains(&folder));
     // The board may have collected the deleted file.
     board.does(&["add", "-r", "--no-pin", &local]);
@@ -146,13 +151,12 @@ const MARKING: &str = "private papers; rm papers/draft";
 #[ignore = "slow: CPU time"]
 fn pinning_a_pruned_folder_again_shares_it_only_after_a_public_mark() {
     let restricting = "mv papers ann/papers; rm ann/papers/draft";
-    for (hiding, way) in [
-        (MARKING, "pin"),
-        (MARKING, "request"),
-        (MARKING, "update"),
-        (MARKING, "move in"),
-        (restricting, "pin"),
-    ] {
+    let [split_marked, split_restricted] =
+        [MARKING, restricting].map(|hiding| hiding.replace("; rm", "; public --all; rm"));
+    let ways = ["pin", "request", "update", "move in"].map(|way| (MARKING, way));
+    let others =
+        [restricting, &split_marked, &split_restricted].map(|hiding| [(hiding, "pin"), (hiding, "update")]);
+    for (hiding, way) in ways.into_iter().chain(others.into_iter().flatten()) {
         let (cluster, stranger) = public_board("--marked");
         let (board, (folder, draft)) = (&cluster.peers[0], prune(&cluster, hiding));
         match way {

@@ -128,3 +128,58 @@ fn a_pin_without_room_for_the_mark_is_refused() {
     assert!(!claim.is_never_refused());
     assert_eq!(pruned(version::REPINNED_MARKS, true).command(claim), Err(Kind::Invalid));
 }
+
+/// A folder that was added as `whole` to the top-level folder 30, and whose file has got a pin of its own.
+fn split(speaks: u16, is_marked: bool) -> World {
+    let mut world = World::new();
+    world.command(Command::Version(RaiseVersion(speaks))).expect("accepted");
+    let empty = Entry::new(31, "added", EntryKind::Folder(Folder::default()), 3);
+    let added = Op::put(30, Entry { keeper: Some(StoredCid(cid("whole"))), ..empty }, false).expect("a name");
+    world.apply([keep("whole"), folder(30, ROOT), added, file(20, 31, "part", "whole")]);
+    if is_marked {
+        mark_private(&mut world, "whole");
+    }
+    world.apply([Op::Split(StoredCid(cid("whole")))]);
+    assert!(!world.has("whole"));
+    world
+}
+
+fn upload() -> Command {
+    Command::Tree(TreeChange { at: 7, ops: vec![keep("whole"), file(21, ROOT, "again", "whole")] })
+}
+
+#[test]
+fn a_new_claim_gets_the_private_mark_that_a_split_folder_had() {
+    for (speaks, expected) in [(version::REPINNED_MARKS - 1, None), (version::REPINNED_MARKS, Some(false))] {
+        for claim in [plain_pin(None), request(1), upload()] {
+            for is_marked in [true, false] {
+                let mut world = split(speaks, is_marked);
+                world.command(claim.clone()).expect("accepted");
+                assert_eq!(mark(&world, "whole"), expected.filter(|_| is_marked), "version {speaks}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_restricted_folder_withholds_a_new_pin_but_no_common_upload() {
+    let cases = [
+        (vec![plain_pin(None)], Some(false)),
+        (vec![request(1)], Some(false)),
+        (vec![upload()], None),
+        (vec![upload(), plain_pin(None)], None),
+    ];
+    for (claims, expected) in cases {
+        let mut world = split(version::REPINNED_MARKS, false);
+        world.apply([Op::Set(30, private())]);
+        claims.into_iter().for_each(|claim| world.command(claim).expect("accepted"));
+        assert_eq!(mark(&world, "whole"), expected);
+    }
+}
+
+#[test]
+fn the_mark_of_a_split_folder_ends_with_that_folder() {
+    let mut world = split(version::REPINNED_MARKS, true);
+    world.delete(31);
+    assert_eq!(world.tree.rows(rows::FORMER_PIN, b"", 1), Ok(Vec::new()));
+}

@@ -38,8 +38,8 @@ enum Step {
     AttachPreview(&'static str),
     /// The folder's pin is then pruned.
     DeleteForGood(&'static str),
-    /// Pins the CID that the folder had before a file was deleted for good.
-    PinAfterPruning(&'static str),
+    /// Removes a file, perhaps for good, and pins the CID that the folder had once its pin has been split or pruned.
+    PinFormerCid(&'static str, bool),
     Remove(&'static str),
     Undelete(&'static str),
     EmptyRemoved,
@@ -76,7 +76,7 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
             AttachPreview(file),
             AttachPreview(file),
             DeleteForGood(inner),
-            PinAfterPruning(inner),
+            PinFormerCid(inner, time % 2 == 0),
             Remove(entry),
             Undelete(entry),
             EmptyRemoved,
@@ -133,9 +133,9 @@ fn delete_for_good(board: &Peer, path: &str) -> bool {
     [&["rm", path][..], &["removed", "--forget", path]].iter().all(|args| board.ctl(args).status.success())
 }
 
-fn pin_after_pruning(board: &Peer, path: &str) -> bool {
+fn pin_former_cid(board: &Peer, path: &str, for_good: bool) -> bool {
     let Some((folder, _)) = file_in_own_folder(board, path) else { return false };
-    assert!(delete_for_good(board, path));
+    assert!(if for_good { delete_for_good(board, path) } else { board.ctl(&["rm", path]).status.success() });
     becomes(false, || board.pinned_cids().contains(&folder));
     board.ctl(&["pin", "add", "--no-status", &folder]).status.success()
 }
@@ -192,7 +192,7 @@ fn take(cluster: &mut Cluster, step: Step, times: &[Timestamp]) -> bool {
             runs(&["add", "--into", &format!("own/again{number}"), &cluster.local("0/diary", &[])])
         }
         Step::DeleteForGood(path) => delete_for_good(board, path),
-        Step::PinAfterPruning(path) => pin_after_pruning(board, path),
+        Step::PinFormerCid(path, for_good) => pin_former_cid(board, path, for_good),
         Step::AttachPreview(path) => {
             exists(path)
                 && Login::default().ask(board, &format!("PUT /previews/{path}"), &picture(number)).0 == 204
