@@ -18,7 +18,7 @@ use super::history::Continuity;
 use super::intents::Intents;
 use super::lost_copies::LostCopies;
 use super::outcome::conclude;
-use super::pause::AwaitedBlock;
+use super::pause::LastGrowth;
 use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
 use super::presence::{NodePresence, Outage};
 use super::probing::{self, ProbePass, ProbeRequests};
@@ -912,12 +912,12 @@ impl LastProgress {
 
 /// Makes a pin without progress give up its worker while others wait, and make way for a collection. Ends when the pin was replaced.
 async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
-    let (mut delay, mut awaited) = (FIRST_BLOCK_WAIT, AwaitedBlock::default());
+    let (mut delay, mut growth) = (FIRST_BLOCK_WAIT, LastGrowth::default());
     loop {
         runtime::sleep(delay).await;
         delay = STALL_POLL_INTERVAL;
         let blocks_collection = || inner.is_paused() && moved.time_to_stall(inner.now()).is_zero();
-        if blocks_collection() && awaited.is_overdue(inner, job).await && blocks_collection() {
+        if blocks_collection() && growth.waits_in_vain(inner, job).await && blocks_collection() {
             inner.postpone(job);
         }
         let now = inner.now();

@@ -168,6 +168,11 @@ impl PinService {
             // A full store starts a collection by itself, just when people ask for one too.
             return wait_for_turn(|| self.local.ipfs.gc()).await;
         }
+        // The first pass of another collection would keep the daemon from beginning this one.
+        let busy =
+            || Error::conflict("this peer is collecting garbage already: try again when it has finished");
+        let alone =
+            wait_for_turn(|| std::future::ready(self.collecting.try_lock_arc().ok_or_else(busy))).await?;
         // Its owner may have removed a pin since the last comparison.
         let (found, differences) = async_channel::bounded(PAGE);
         futures::future::join(self.local.tracker().sync_all(found), differences.count()).await.0?;
@@ -189,9 +194,14 @@ impl PinService {
         self.pin_what_is_here(Pass::Last, &mut failures).await?;
         self.check_no_last_copies(&failures).await?;
         // Not earlier: until now, the tracker saves the content of new pins. A lower cluster takes pins while it collects.
-        let pause = (!self.local.ipfs.is_cluster()).then(|| self.local.tracker().pause_jobs());
+        let mut pause = (!self.local.ipfs.is_cluster()).then(|| self.local.tracker().pause_jobs());
         let removed = self.local.ipfs.gc().await?;
-        Ok(removed.inspect(move |_| _ = (&turn, &pause)).boxed())
+        let removed = removed.inspect(move |_| {
+            // The daemon has begun. From here on, the pace depends on the client, which must not hold up pins.
+            pause.take();
+            _ = (&turn, &alone);
+        });
+        Ok(removed.boxed())
     }
 
     /// Waits, for a limited time, until the tracker has no pins with these statuses.

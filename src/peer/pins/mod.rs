@@ -74,6 +74,8 @@ pub struct PinService {
     /// Held for reading by uploads, and for writing by a collection in an external IPFS daemon, which knows
     /// nothing of uploads.
     pub uploads: Arc<smol::lock::RwLock<()>>,
+    /// Held throughout a collection in an external IPFS daemon.
+    collecting: Arc<smol::lock::Mutex<()>>,
 }
 
 impl PinService {
@@ -94,6 +96,7 @@ impl PinService {
             collected: Arc::default(),
             last_reclaim: Default::default(),
             uploads: Default::default(),
+            collecting: Arc::default(),
         })
     }
 

@@ -112,9 +112,6 @@ impl PinService {
         if !ipfs.is_cluster() && self.is_plain_fetch(&pin)? {
             return Ok(self.pin_plain_fetch(&pin, state, pass).await?.map(Failure::AtRisk));
         }
-        if ipfs.is_cluster() && pass == Pass::First {
-            return Ok(None);
-        }
         let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
         Ok((outcome == LocalPinOutcome::TimedOut).then_some(Failure::TimedOut))
     }
@@ -141,7 +138,7 @@ impl PinService {
             PinAttempt::Unwritten(risk) if pin.mode == PinMode::Direct => Some(risk),
             PinAttempt::AtRisk(risk) => Some(risk),
             // A dead pin must not block the collection that makes room on a full disk. The board that has acknowledged an
-            // upload keeps its root: with a pin if it is a holder, and otherwise as a last copy.
+            // upload keeps its root: with a pin if it was a holder, and as a last copy while it is none.
             _ => None,
         })
     }

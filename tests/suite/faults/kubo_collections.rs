@@ -12,7 +12,7 @@ use crate::support::proxied::{ipfs, ipfs_ok, Proxied};
 use serde_json::json;
 use std::io::Write as _;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 
 #[test]
 #[ignore = "slow: CPU time"]
@@ -220,12 +220,16 @@ fn uploads_go_on_while_a_collection_waits_for_a_partly_dead_pin() {
     assert_uploads_go_on(&fold);
 }
 
+fn start_collection(board: &Peer) -> Child {
+    let mut collection = pinfold();
+    collection.args(["-c", board.path(), "ipfs", "gc", "--local"]).stdout(Stdio::null());
+    collection.spawn().expect("pinfold starts")
+}
+
 /// Uploads a file while a collection waits for Kubo to pin something.
 fn assert_uploads_go_on(fold: &NodeCluster) {
     let board = fold.peer(0);
-    let mut collection = pinfold();
-    collection.args(["-c", board.path(), "ipfs", "gc"]).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut collection = collection.spawn().expect("pinfold starts");
+    let mut collection = start_collection(board);
     becomes(true, || is_pinning_for_collection(&fold.kubos[0]));
     board.put("meanwhile", "an upload");
     collection.kill().and_then(|()| collection.wait()).expect("ended");
@@ -259,15 +263,6 @@ fn a_collection_waits_for_an_upload_that_began_after_it() {
     });
 }
 
-/// Fails unless a collection succeeds within the usual deadline of a test.
-fn collects_soon(board: &Peer) {
-    let mut collection = pinfold();
-    collection.args(["-c", board.path(), "ipfs", "gc", "--local"]).stdout(Stdio::null());
-    let mut collection = collection.spawn().expect("pinfold starts");
-    becomes(true, || collection.try_wait().expect("a child").is_some());
-    assert!(collection.wait().expect("ended").success());
-}
-
 #[test]
 #[ignore = "slow: waits for timeouts"]
 fn a_collection_does_not_wait_for_the_fetch_of_an_incomplete_pin() {
@@ -285,7 +280,9 @@ fn a_collection_does_not_wait_for_the_fetch_of_an_incomplete_pin() {
         board.does(&["pin", "add", "--no-status", cid]);
         board.wait_status(cid, "pinning", 1);
     }
-    collects_soon(board);
+    let mut collection = start_collection(board);
+    becomes(true, || collection.try_wait().expect("a child").is_some());
+    assert!(collection.wait().expect("ended").success());
     board.wait_status(&dead, "pinning", 1);
     assert_eq!(put_block(&fold, "arrives late", &[]), late);
     board.wait_status(&partly_dead, "pinned", 1);
@@ -332,22 +329,38 @@ fn a_board_that_is_no_holder_keeps_a_put_that_the_holder_cannot_pin() {
 fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
     let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let texts = ["one", "two", "three", "four"];
-    let parts = texts.map(|text| kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]));
+    let texts = ["a", "b", "c", "d", "e", "f"].map(|letter| letter.repeat(100_000));
+    let parts = texts.each_ref().map(|text| kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]));
     let (old, new) = (put_block(&fold, "old", &[]), put_links(&fold, &parts.each_ref().map(String::as_str)));
     kubo.ok(&["pin", "add", "--recursive=false", &new]);
-    put_block(&fold, texts[0], &[]);
+    put_block(&fold, &texts[0], &[]);
     board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {new}"));
     board.wait_status(&new, "pinning", 1);
     std::thread::scope(|scope| {
         let collection = scope.spawn(|| board.does(&["ipfs", "gc", "--local"]));
         becomes(true, || kubo.ok(&["diag", "cmds"]).contains("repo/gc"));
-        for text in &texts[1..] {
-            // The source is slow, but never stalls.
+        for text in texts[1..].iter().rev() {
+            // The source is slow, and sends the first missing block last.
             std::thread::sleep(std::time::Duration::from_millis(1_500));
             put_block(&fold, text, &[]);
         }
         collection.join().unwrap();
     });
     assert!(kubo.has_pinned(&new, "recursive"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_second_collection_does_not_run_beside_the_first() {
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
+    }) else {
+        return;
+    };
+    let board = fold.peer(0);
+    board.does(&["pin", "add", "--no-status", &put_links(&fold, &[&cid_of(1)])]);
+    let mut first = start_collection(board);
+    becomes(true, || is_pinning_for_collection(&fold.kubos[0]));
+    first.kill().and_then(|()| first.wait()).expect("ended");
+    board.refuses(&["ipfs", "gc"], "collecting garbage already");
 }
