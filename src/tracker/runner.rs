@@ -18,7 +18,6 @@ use super::history::Continuity;
 use super::intents::Intents;
 use super::lost_copies::LostCopies;
 use super::outcome::conclude;
-use super::pause::LastGrowth;
 use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
 use super::presence::{NodePresence, Outage};
 use super::probing::{self, ProbePass, ProbeRequests};
@@ -60,7 +59,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// then.
 const FIRST_BLOCK_WAIT: Duration = Duration::from_secs(1);
 /// The same limit for a pin that has received blocks and then stalls.
-pub(super) const STALL_AFTER: Duration = Duration::from_secs(5);
+const STALL_AFTER: Duration = Duration::from_secs(5);
 /// Interval between progress checks of a running pin.
 const STALL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// No jobs start while pins arrive by the hundreds, which speeds up commits. Such a flood is over after a
@@ -912,12 +911,15 @@ impl LastProgress {
 
 /// Makes a pin without progress give up its worker while others wait, and make way for a collection. Ends when the pin was replaced.
 async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
-    let (mut delay, mut growth) = (FIRST_BLOCK_WAIT, LastGrowth::default());
+    let mut delay = FIRST_BLOCK_WAIT;
     loop {
         runtime::sleep(delay).await;
         delay = STALL_POLL_INTERVAL;
         let blocks_collection = || inner.is_paused() && moved.time_to_stall(inner.now()).is_zero();
-        if blocks_collection() && growth.waits_in_vain(inner, job).await && blocks_collection() {
+        if blocks_collection()
+            && inner.waits_in_vain(job, moved.blocks.load(Relaxed) > 0).await
+            && blocks_collection()
+        {
             inner.postpone(job);
         }
         let now = inner.now();

@@ -9,11 +9,14 @@ use pinfold_ipfs::{IpfsPin, LocalPinOutcome, StoredDag};
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::StatusFilter;
 use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
 
 /// How often a daemon is asked to pin content that it has in full. A read may have failed only the first time.
 const PIN_ATTEMPTS: usize = 2;
 /// Pins at risk that one collection asks other boards about. With more, it is refused.
 const MAX_AT_RISK: usize = 5_000;
+/// A failure that has taken this long is not worth repeating while uploads are refused.
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
 
 /// A collection goes through the waiting pins twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,16 +36,16 @@ struct Risk {
 enum Failure {
     /// A plain fetch, which ends the collection unless another board verifies its copy.
     AtRisk(Risk),
-    /// Another pin, whose blocks `check_no_last_copies` guards anyway.
-    TimedOut,
+    /// Another pin, whose blocks `check_no_last_copies` or a lower cluster guards anyway.
+    Slow,
 }
 
 /// The pins that the daemon is not asked for again.
 #[derive(Default)]
 pub(super) struct PinFailures {
     at_risk: HashMap<Cid, Risk>,
-    /// Few, since each has taken a whole `pin_timeout`.
-    timed_out: HashSet<Cid>,
+    /// Few, since each has taken [`SLOW_FAILURE`].
+    slow: HashSet<Cid>,
 }
 
 impl PinFailures {
@@ -55,7 +58,7 @@ impl PinFailures {
                 )));
             }
             Failure::AtRisk(risk) => drop(self.at_risk.insert(cid, risk)),
-            Failure::TimedOut => drop(self.timed_out.insert(cid)),
+            Failure::Slow => drop(self.slow.insert(cid)),
         }
         Ok(())
     }
@@ -93,7 +96,7 @@ impl PinService {
         while let Some(page) = pages.try_next().await? {
             let cids = page.iter().filter_map(|row| Cid::try_from(row.key.as_slice()).ok());
             let attempts = Vec::from_iter(
-                cids.filter(|cid| !failures.is_at_risk(cid) && !failures.timed_out.contains(cid))
+                cids.filter(|cid| !failures.is_at_risk(cid) && !failures.slow.contains(cid))
                     .map(|cid| async move { (cid, self.pin_before_collection(cid, pass).await) }),
             );
             let attempts: Vec<_> =
@@ -112,8 +115,10 @@ impl PinService {
         if !ipfs.is_cluster() && self.is_plain_fetch(&pin)? {
             return Ok(self.pin_plain_fetch(&pin, state, pass).await?.map(Failure::AtRisk));
         }
+        let began = Instant::now();
         let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
-        Ok((outcome == LocalPinOutcome::TimedOut).then_some(Failure::TimedOut))
+        // The timeout of a lower cluster comes back as a refusal.
+        Ok((outcome != LocalPinOutcome::Pinned && began.elapsed() >= SLOW_FAILURE).then_some(Failure::Slow))
     }
 
     /// Pins all of the content if that is here. Otherwise it pins the root, which may be an upload whose links have not arrived.

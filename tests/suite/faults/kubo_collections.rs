@@ -329,7 +329,7 @@ fn a_board_that_is_no_holder_keeps_a_put_that_the_holder_cannot_pin() {
 fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
     let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let texts = ["a", "b", "c", "d", "e", "f"].map(|letter| letter.repeat(100_000));
+    let texts = ["a", "b", "c", "d", "e", "f"].map(|letter| letter.repeat(10));
     let parts = texts.each_ref().map(|text| kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]));
     let (old, new) = (put_block(&fold, "old", &[]), put_links(&fold, &parts.each_ref().map(String::as_str)));
     kubo.ok(&["pin", "add", "--recursive=false", &new]);

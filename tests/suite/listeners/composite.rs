@@ -315,3 +315,25 @@ fn over_a_real_kubo() {
     let words = wait_says(top, &nobodys, "upper0", "pin_error");
     assert!(words.contains("p0: ") && words.contains("no progress"), "{words}");
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_asks_a_lower_cluster_only_once_for_a_dead_pin() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (board, dead) = (&upper.peers[0], cid_of(1));
+    board.does(&["pin", "add", "--no-status", &dead]);
+    // After its second failure, neither cluster retries the pin for 20 seconds.
+    let attempts = |peer: &Peer| {
+        peer.json("GET", &format!("/pins/{dead}"))["peer_map"][peer.id()]["attempt_count"].as_u64()
+    };
+    wait_for("the second failure", PATIENCE, || {
+        match (attempts(board), says(board, &dead, "upper0").0.as_str()) {
+            (Some(2..), "pin_error") => Ok(()),
+            seen => Err(format!("{seen:?}")),
+        }
+    });
+    let before = attempts(&lower.peers[0]).expect("a count");
+    board.does(&["ipfs", "gc"]);
+    assert_eq!(attempts(&lower.peers[0]), Some(before + 1));
+}
