@@ -198,6 +198,8 @@ impl Block {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalPinOutcome {
     Pinned,
+    /// A lower cluster has the pin, and so spares its blocks, but does not hold all of them.
+    Recorded,
     Refused,
     /// Kubo waits for a collection to end, and for a missing block below the root.
     TimedOut,

@@ -231,31 +231,32 @@ impl Kubo {
     }
 
     async fn pin_add(&self, cid: &Cid, mode: PinMode, grows: bool, progress: &PinProgress) -> Result<()> {
-        let pinned = self.pin_with_options("", cid, mode, grows, progress).await;
+        let pinned =
+            async { self.follow_pin(self.begin_pin("", cid, mode).await?, cid, grows, progress).await }.await;
         if pinned.as_ref().is_err_and(|error| error.kind() == Kind::Timeout) {
             self.stall.note();
         }
         pinned
     }
 
-    /// Calls `pin/add`, with `options` appended to the query.
-    async fn pin_with_options(
+    /// Calls `pin/add`, with `options` appended to the query. Returns its answer, and the time of the call.
+    async fn begin_pin(&self, options: &str, cid: &Cid, mode: PinMode) -> Result<(JsonLines, Instant)> {
+        let (limit, began) = (self.config.pin_timeout, Instant::now());
+        let called =
+            self.client.call_long(&format!("{}&progress=true{options}", pin_path(cid, mode)), limit).await;
+        Ok((called.map_err(|error| explain_timeout(cid, 0, limit, error))?.lines(), began))
+    }
+
+    async fn follow_pin(
         &self,
-        options: &str,
+        (mut lines, mut last_progress): (JsonLines, Instant),
         cid: &Cid,
-        mode: PinMode,
         grows: bool,
         progress: &PinProgress,
     ) -> Result<()> {
         let limit = self.config.pin_timeout;
         let (mut blocks, mut bytes, mut pinned) = (0, 0, false);
-        let recursive = mode == PinMode::Recursive;
-        let path =
-            format!("pin/add?{}&recursive={recursive}&progress=true{options}", arg("arg", &cid.to_string()));
-        let mut last_progress = Instant::now();
         let mut idle = 0;
-        let called = self.client.call_long(&path, limit).await;
-        let mut lines = called.map_err(|error| explain_timeout(cid, 0, limit, error))?.lines();
         loop {
             let waited = last_progress.elapsed();
             if waited >= stall::STALL_THRESHOLD {
@@ -356,6 +357,10 @@ impl Kubo {
     }
 }
 
+fn pin_path(cid: &Cid, mode: PinMode) -> String {
+    format!("pin/add?{}&recursive={}", arg("arg", &cid.to_string()), mode == PinMode::Recursive)
+}
+
 /// Kubo's name for a pin mode.
 fn kind_of(mode: PinMode) -> &'static str {
     match mode {
@@ -450,12 +455,19 @@ impl Ipfs for Kubo {
         if self.is_pinned(cid, PinMode::Recursive).await? {
             return Ok(LocalPinOutcome::Pinned);
         }
-        match self
-            .pin_with_options("&offline=true", cid, mode, false, &(Arc::new(|_| {}) as PinProgress))
-            .await
-        {
+        let begun = self.begin_pin("&offline=true", cid, mode).await;
+        let has_begun = begun.is_ok();
+        match async { self.follow_pin(begun?, cid, false, &(Arc::new(|_| {}) as PinProgress)).await }.await {
             Ok(()) => Ok(LocalPinOutcome::Pinned),
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
+            // A lower cluster records a pin before it reports progress. Asked for none, it answers right after that, even if
+            // its boards fail at once.
+            Err(_) if self.is_cluster() => {
+                let limit = self.config.ipfs_request_timeout;
+                let is_recorded =
+                    has_begun || self.ask::<PinsAnswer>(&pin_path(cid, mode), limit).await.is_ok();
+                Ok(if is_recorded { LocalPinOutcome::Recorded } else { LocalPinOutcome::Refused })
+            }
             Err(error) if error.kind() == Kind::Timeout => Ok(LocalPinOutcome::TimedOut),
             Err(error) if errors::is_disk_error(&error) => Ok(LocalPinOutcome::DiskError),
             Err(_) => Ok(LocalPinOutcome::Refused),

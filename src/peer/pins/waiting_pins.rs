@@ -34,7 +34,7 @@ struct Risk {
 }
 
 enum Failure {
-    /// A plain fetch, which ends the collection unless another board verifies its copy.
+    /// A plain fetch, or a pin that a lower cluster has refused. It ends the collection unless another board verifies its copy.
     AtRisk(Risk),
     /// Another pin, whose blocks `check_no_last_copies` or a lower cluster guards anyway.
     Slow,
@@ -117,7 +117,16 @@ impl PinService {
         }
         let began = Instant::now();
         let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
-        // The timeout of a lower cluster comes back as a refusal.
+        if ipfs.is_cluster() && outcome == LocalPinOutcome::Refused {
+            // A dead pin has nothing to lose, but may get its content by the last pass.
+            let may_have_part = self.placement.has_part_of(cid).await != Ok(false);
+            return Ok(may_have_part.then(|| {
+                Failure::AtRisk(Risk {
+                    cause: format!("is a cluster that has not accepted the pin of {cid}"),
+                    remedy: "see `pinfold status` of that CID for the cause",
+                })
+            }));
+        }
         Ok((outcome != LocalPinOutcome::Pinned && began.elapsed() >= SLOW_FAILURE).then_some(Failure::Slow))
     }
 
@@ -171,7 +180,7 @@ impl PinService {
             }
         }
         Ok(match outcome {
-            LocalPinOutcome::Pinned => PinAttempt::Pinned,
+            LocalPinOutcome::Pinned | LocalPinOutcome::Recorded => PinAttempt::Pinned,
             // A second refusal is final: a block that Kubo cannot decode must not block all collections.
             LocalPinOutcome::Refused => PinAttempt::Impossible,
             LocalPinOutcome::TimedOut => PinAttempt::AtRisk(Risk {

@@ -337,3 +337,20 @@ fn a_collection_asks_a_lower_cluster_only_once_for_a_dead_pin() {
     board.does(&["ipfs", "gc"]);
     assert_eq!(attempts(&lower.peers[0]), Some(before + 1));
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_upload_whose_pin_the_lower_cluster_has_refused_is_not_collected() {
+    let Some(_) = support::kubo::needed() else { return };
+    let mut lower = leaf(2, "lower");
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(&lower.peers[0])]));
+    let board = &upper.peers[0];
+    // Without a majority, the lower cluster takes blocks but no pins.
+    lower.peers[1].kill();
+    let cid = ipfs_fed(board, &["add", "-Q"], b"the only copy");
+    board.wait_status(cid.trim(), "pin_error", 1);
+    board.refuses(&["ipfs", "gc"], &format!("has not accepted the pin of {}", cid.trim()));
+    lower.peers[1].start(&["daemon"]);
+    support::files::becomes(true, || board.ctl(&["ipfs", "gc"]).status.success());
+    assert_eq!(ipfs_ok(&lower.peers[0], &["cat", cid.trim()]), "the only copy");
+}

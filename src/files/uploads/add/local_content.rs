@@ -59,7 +59,7 @@ impl FileService {
             return Ok(());
         }
         let is_whole = match self.local.tracker().pin_if_here(cid, mode).await? {
-            LocalPinOutcome::Pinned => true,
+            LocalPinOutcome::Pinned | LocalPinOutcome::Recorded => true,
             // A collection may still be on its way to these blocks.
             LocalPinOutcome::TimedOut => false,
             LocalPinOutcome::DiskError => {
