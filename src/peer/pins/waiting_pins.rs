@@ -118,14 +118,11 @@ impl PinService {
         let began = Instant::now();
         let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
         if ipfs.is_cluster() && outcome == LocalPinOutcome::Refused {
-            // A dead pin has nothing to lose, but may get its content by the last pass.
-            let may_have_part = self.placement.has_part_of(cid).await != Ok(false);
-            return Ok(may_have_part.then(|| {
-                Failure::AtRisk(Risk {
-                    cause: format!("is a cluster that has not accepted the pin of {cid}"),
-                    remedy: "see `pinfold status` of that CID for the cause",
-                })
-            }));
+            // Its blocks may be on another board of that cluster than the one that answers now.
+            return Ok(Some(Failure::AtRisk(Risk {
+                cause: format!("is a cluster that does not accept the pin of {cid} now"),
+                remedy: "check that this cluster has a majority and room",
+            })));
         }
         Ok((outcome != LocalPinOutcome::Pinned && began.elapsed() >= SLOW_FAILURE).then_some(Failure::Slow))
     }

@@ -349,7 +349,7 @@ fn an_upload_whose_pin_the_lower_cluster_has_refused_is_not_collected() {
     lower.peers[1].kill();
     let cid = ipfs_fed(board, &["add", "-Q"], b"the only copy");
     board.wait_status(cid.trim(), "pin_error", 1);
-    board.refuses(&["ipfs", "gc"], &format!("has not accepted the pin of {}", cid.trim()));
+    board.refuses(&["ipfs", "gc"], &format!("does not accept the pin of {}", cid.trim()));
     lower.peers[1].start(&["daemon"]);
     support::files::becomes(true, || board.ctl(&["ipfs", "gc"]).status.success());
     assert_eq!(ipfs_ok(&lower.peers[0], &["cat", cid.trim()]), "the only copy");
