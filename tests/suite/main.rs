@@ -91,7 +91,7 @@ mod faults {
     mod failover;
     mod full_disk;
     mod host_faults;
-    mod kubo_collections;
+    pub mod kubo_collections;
     mod kubo_faults;
     mod leader_death;
     mod linear;
@@ -181,7 +181,7 @@ mod public {
     mod catalogue;
     mod codecs;
     mod connections;
-    mod direct_folders;
+    pub mod direct_folders;
     mod direct_search;
     mod ended_marks;
     mod faults;

@@ -2,6 +2,7 @@
 
 use super::deleted::{collect, is_refused};
 use super::linking::hide_file;
+use crate::public::direct_folders::{end_request, request};
 use crate::public::restoring::restore_up_to;
 use crate::support::cluster::{cid_of, ok, Cluster, Peer};
 use crate::support::logins::{opened, Login, PASSWORD};
@@ -111,12 +112,17 @@ fn a_file_that_only_a_share_link_keeps_stays_hidden() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_file_that_was_moved_to_a_private_folder_and_deleted_there_stays_hidden() {
-    let (source, target) = (opened(), opened());
+    let (source, target) = (Cluster::with(1, |_, _| {}), opened());
     let peer = &source.peers[0];
     hide_file(peer);
     peer.does(&["add", "-r", &source.local("papers", &FILES)]);
     let will = peer.does(&["ls", "--cid", "papers/sub/will"]);
-    peer.runs("mv papers/sub/will own; rm own/will; removed --forget own/will");
+    // Without the request, a review between these steps gives the private file its own pin, which the restore leaves out.
+    let keeping = request(peer, &peer.does(&["ls", "--cid", "papers"]));
+    peer.does(&["mv", "papers/sub/will", "own"]);
+    peer.wait_rounds("tree-update", 3);
+    peer.runs("rm own/will; removed --forget own/will");
+    end_request(peer, &keeping);
     peer.wait_rounds("tree-update", 3);
     let stream = peer.ctl(&["backup", "--content", "-"]).stdout;
     let peer = &target.peers[0];

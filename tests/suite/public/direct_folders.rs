@@ -22,7 +22,7 @@ fn pin_root(cluster: &Cluster, place: &str, flags: &[&str]) -> Folder {
 }
 
 /// Returns the request's id.
-pub(super) fn request(board: &Peer, cid: &str) -> String {
+pub fn request(board: &Peer, cid: &str) -> String {
     request_with(board, cid, &serde_json::json!({}))
 }
 
@@ -33,7 +33,7 @@ pub(super) fn request_with(board: &Peer, cid: &str, meta: &serde_json::Value) ->
     request["requestid"].as_str().expect("an id").to_owned()
 }
 
-pub(super) fn end_request(board: &Peer, id: &str) {
+pub fn end_request(board: &Peer, id: &str) {
     assert_eq!(
         send(board.pinning(), "DELETE", &format!("/pins/{id}"), &[], None).expect("an answer").status,
         202
