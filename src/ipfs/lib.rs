@@ -52,7 +52,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::types::PinMode;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IpfsId {
@@ -194,6 +194,15 @@ impl Block {
     }
 }
 
+/// What [`Ipfs::pin_if_here`] does if Kubo looks for a block below the root on the network, which it cannot be told not to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnMissingBlock {
+    /// Waits until there has been no progress for `pin_timeout`.
+    Wait,
+    /// Ends as with a timeout after about a second without progress, if a block is certainly missing.
+    GiveUp,
+}
+
 /// How [`Ipfs::pin_if_here`] has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalPinOutcome {
@@ -256,8 +265,18 @@ pub trait Ipfs: Send + Sync + 'static {
     }
     /// Pins content only if it is fully stored, fetching nothing. Nodes that
     /// implement [`Ipfs::set_wanted_content`] do not need this.
-    async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<LocalPinOutcome> {
+    async fn pin_if_here(
+        &self,
+        _cid: &Cid,
+        _mode: PinMode,
+        _on_missing: OnMissingBlock,
+    ) -> Result<LocalPinOutcome> {
         Ok(LocalPinOutcome::Refused)
+    }
+    /// Whether the node asks the network for blocks, and still for the same ones after `period`. Only a node that reports no
+    /// progress for some pins needs this.
+    async fn is_fetching_in_vain(&self, _period: Duration) -> Result<bool> {
+        Ok(false)
     }
     /// Reads and hashes every block of this node's copy, fetching nothing, and returns whether it is intact.
     /// Damage to a pinned copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::LocalPinOutcome;
+use pinfold_ipfs::{LocalPinOutcome, OnMissingBlock};
 use pinfold_state::store::{RowState, StateStore, Table, WriteBatch};
 use pinfold_state::{Pin, PinMode};
 use std::collections::HashSet;
@@ -52,13 +52,18 @@ pub fn restore_intents(store: &dyn StateStore, me: &PeerId, entry: &WriteBatch) 
 impl Tracker {
     /// Calls [`pinfold_ipfs::Ipfs::pin_if_here`] now, ahead of the queue, for a pin that is allocated here.
     #[boxed]
-    pub async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<LocalPinOutcome> {
+    pub async fn pin_if_here(
+        &self,
+        cid: &Cid,
+        mode: PinMode,
+        on_missing: OnMissingBlock,
+    ) -> Result<LocalPinOutcome> {
         let (inner, key) = (&self.inner, cid::key(cid));
         if !inner.is_wanted(&key)? {
             return Ok(LocalPinOutcome::Refused);
         }
         inner.make_durable(&key, &inner.record_asked(&key)?).await?;
-        let outcome = inner.ipfs.pin_if_here(cid, mode).await;
+        let outcome = inner.ipfs.pin_if_here(cid, mode, on_missing).await;
         // An unpin may have overtaken the call.
         inner.record_asked(&key)?;
         if !inner.is_wanted(&key)? {

@@ -8,6 +8,10 @@ use super::runner::{Inner, Tracker};
 use pinfold_ipfs::StoredDag;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Longer than for other pins, because an update may ask for one block at a time, and from a slow source.
+const UPDATE_STALLS_AFTER: Duration = Duration::from_secs(15);
 
 /// While this exists, no job starts, and a pin that waits in vain for a block goes back into the queue.
 pub struct JobPause(Arc<Inner>);
@@ -39,7 +43,10 @@ impl Inner {
         let Ok(StoredDag::Incomplete(missing)) = self.ipfs.inspect_dag(&pin.cid, pin.mode).await else {
             return false;
         };
-        missing == pin.cid || has_reported_progress || job.attempt > 1
+        missing == pin.cid
+            || has_reported_progress
+            || job.attempt > 1
+            || self.ipfs.is_fetching_in_vain(UPDATE_STALLS_AFTER).await == Ok(true)
     }
 
     /// Replaces a running pin with a queued one. The attempt does not count.

@@ -12,6 +12,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::value::size;
 use serde::Deserialize;
+use std::collections::HashSet;
 
 pub(super) fn cid_of(text: &str) -> Result<Cid> {
     Cid::try_from(text)
@@ -241,15 +242,28 @@ impl ConfigAnswer {
 #[derive(Deserialize)]
 pub(super) struct GcLine {
     #[serde(rename = "Key", default)]
-    key: Option<GcKey>,
+    key: Option<CidLink>,
     #[serde(rename = "Error", default)]
     error: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct GcKey {
+#[derive(Deserialize, PartialEq, Eq, Hash)]
+struct CidLink {
     #[serde(rename = "/", default)]
     cid: Option<String>,
+}
+
+/// `bitswap/wantlist`.
+#[derive(Deserialize, PartialEq, Eq)]
+pub(super) struct WantlistAnswer {
+    #[serde(rename = "Keys", default)]
+    keys: Option<HashSet<CidLink>>,
+}
+
+impl WantlistAnswer {
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.as_ref().is_none_or(HashSet::is_empty)
+    }
 }
 
 impl GcLine {

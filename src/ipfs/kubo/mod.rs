@@ -26,6 +26,7 @@
 //! | `upload` | blocks as multipart bodies |
 //! | `verify` | verifying and repairing a copy |
 //! | `unpinned` | what a collection would delete |
+//! | `waiting` | pins that wait for missing blocks |
 
 mod answers;
 pub mod dial;
@@ -39,6 +40,7 @@ mod stall;
 mod unpinned;
 mod upload;
 mod verify;
+mod waiting;
 mod watch;
 
 #[cfg(test)]
@@ -51,8 +53,8 @@ use crate::hash_queue::verify_all;
 use crate::stall::{INCOMPLETE_IN_KUBO, NO_PROVIDER};
 use crate::unixfs::{self, hash, BlockGetter};
 use crate::{
-    Availability, Block, DamageSender, Ipfs, IpfsId, IpfsPin, LocalPinOutcome, NodeRun, PinProgress, PinTask,
-    RepoFacts, RepoStat, StoredDag,
+    Availability, Block, DamageSender, Ipfs, IpfsId, IpfsPin, LocalPinOutcome, NodeRun, OnMissingBlock,
+    PinProgress, PinTask, RepoFacts, RepoStat, StoredDag,
 };
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
@@ -450,28 +452,17 @@ impl Ipfs for Kubo {
         }
     }
 
-    async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<LocalPinOutcome> {
-        // Kubo drops the pin of a damaged copy when it fails to pin that again.
-        if self.is_pinned(cid, PinMode::Recursive).await? {
-            return Ok(LocalPinOutcome::Pinned);
-        }
-        let begun = self.begin_pin("&offline=true", cid, mode).await;
-        let has_begun = begun.is_ok();
-        match async { self.follow_pin(begun?, cid, false, &(Arc::new(|_| {}) as PinProgress)).await }.await {
-            Ok(()) => Ok(LocalPinOutcome::Pinned),
-            Err(error) if error.kind() == Kind::Unavailable => Err(error),
-            // A lower cluster records a pin before it reports progress. Asked for none, it answers right after that, even if
-            // its boards fail at once.
-            Err(_) if self.is_cluster() => {
-                let limit = self.config.ipfs_request_timeout;
-                let is_recorded =
-                    has_begun || self.ask::<PinsAnswer>(&pin_path(cid, mode), limit).await.is_ok();
-                Ok(if is_recorded { LocalPinOutcome::Recorded } else { LocalPinOutcome::Refused })
-            }
-            Err(error) if error.kind() == Kind::Timeout => Ok(LocalPinOutcome::TimedOut),
-            Err(error) if errors::is_disk_error(&error) => Ok(LocalPinOutcome::DiskError),
-            Err(_) => Ok(LocalPinOutcome::Refused),
-        }
+    async fn pin_if_here(
+        &self,
+        cid: &Cid,
+        mode: PinMode,
+        on_missing: OnMissingBlock,
+    ) -> Result<LocalPinOutcome> {
+        self.pin_stored(cid, mode, on_missing).await
+    }
+
+    async fn is_fetching_in_vain(&self, period: Duration) -> Result<bool> {
+        self.keeps_its_wantlist(period).await
     }
 
     async fn probe(&self, cid: &Cid, _mode: PinMode) -> Result<Availability> {

@@ -321,7 +321,11 @@ fn what_is_pinned_is_not_asked_for_again() {
 #[test]
 fn a_local_pin_that_waits_in_vain_differs_from_a_refused_one() {
     let pin = |reply| {
-        block_on(kubo(&FakeDaemon::start(&[("pin/add", reply)])).pin_if_here(&cid(), PinMode::Direct))
+        block_on(kubo(&FakeDaemon::start(&[("pin/add", reply)])).pin_if_here(
+            &cid(),
+            PinMode::Direct,
+            OnMissingBlock::Wait,
+        ))
     };
     assert_eq!(pin(ScriptedReply::Nothing), Ok(LocalPinOutcome::TimedOut));
     let refusal = ScriptedReply::Status(500, r#"{"Message":"not found locally"}"#.into());
@@ -332,6 +336,38 @@ fn a_local_pin_that_waits_in_vain_differs_from_a_refused_one() {
         let failure = ScriptedReply::Status(500, format!(r#"{{"Message":"pin: {cause}"}}"#));
         assert_eq!(pin(failure), Ok(LocalPinOutcome::DiskError), "{cause}");
     }
+}
+
+#[test]
+fn a_stalled_local_pin_is_given_up_only_for_a_missing_block() {
+    let block = hash::cid_of(1, hash::RAW, b"hello");
+    let missing = || ScriptedReply::Status(500, r#"{"Message":"block was not found locally"}"#.into());
+    let failed = ScriptedReply::Status(500, r#"{"Message":"input/output error"}"#.into());
+    let cases = [
+        (missing(), OnMissingBlock::GiveUp, LocalPinOutcome::TimedOut),
+        (missing(), OnMissingBlock::Wait, LocalPinOutcome::Pinned),
+        (ScriptedReply::Json("hello".into()), OnMissingBlock::GiveUp, LocalPinOutcome::Pinned),
+        (failed, OnMissingBlock::GiveUp, LocalPinOutcome::Pinned),
+    ];
+    for (read, on_missing, outcome) in cases {
+        let mut lines = vec![(100, "{}\n".into()); if outcome == LocalPinOutcome::Pinned { 15 } else { 300 }];
+        lines.push((0, format!(r#"{{"Pins":["{block}"]}}"#)));
+        let fake =
+            FakeDaemon::start(&[("pin/add", ScriptedReply::Lines { lines, end: true }), ("block/get", read)]);
+        let mut kubo = kubo(&fake);
+        kubo.config.pin_timeout = Duration::from_secs(600);
+        assert_eq!(block_on(kubo.pin_if_here(&block, PinMode::Recursive, on_missing)), Ok(outcome));
+    }
+}
+
+#[test]
+fn only_a_daemon_that_wants_blocks_fetches_in_vain() {
+    let is_in_vain = |keys: &str| {
+        let fake =
+            FakeDaemon::start(&[("bitswap/wantlist", ScriptedReply::Json(format!(r#"{{"Keys":{keys}}}"#)))]);
+        block_on(kubo(&fake).is_fetching_in_vain(Duration::ZERO))
+    };
+    assert_eq!(["null", "[]", r#"[{"/":"bafkqaaa"}]"#].map(is_in_vain), [false, false, true].map(Ok));
 }
 
 #[test]

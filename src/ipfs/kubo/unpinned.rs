@@ -39,6 +39,11 @@ impl Kubo {
         if !self.serves_its_blocks().await? {
             return Ok(StoredDag::Unusable);
         }
+        self.read_stored_blocks(root, mode).await
+    }
+
+    /// Of a lower cluster, this reads only the contacted board.
+    pub(super) async fn read_stored_blocks(&self, root: &Cid, mode: PinMode) -> Result<StoredDag> {
         let known = self.missing.0.lock().get(root).copied();
         if let (Some(missing), PinMode::Recursive) = (known, mode) {
             if self.read_if_available(&missing).await == Ok(None) {

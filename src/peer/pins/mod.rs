@@ -10,7 +10,7 @@
 //! | `parts` | pins that keep the parts of an incomplete upload |
 //! | `status`, `health`, `summary` | what the holders say |
 //! | `unfetched`, `dead` | pins that no board has ever had; listing and removing them |
-//! | `content`, `garbage`, `waiting_pins`, `repos` | the boards' IPFS stores, and their garbage collection |
+//! | `content`, `garbage`, `waiting_pins`, `uploaded_roots`, `repos` | the boards' IPFS stores, and their garbage collection |
 //!
 //! Rights are not checked here: APIs pin through `pinfold_files::Files`.
 
@@ -32,6 +32,7 @@ pub(crate) mod status;
 pub mod summary;
 pub mod unfetched;
 pub mod update;
+mod uploaded_roots;
 pub mod versions;
 mod waiting_pins;
 
@@ -76,6 +77,7 @@ pub struct PinService {
     pub uploads: Arc<smol::lock::RwLock<()>>,
     /// Held throughout a collection in an external IPFS daemon.
     collecting: Arc<smol::lock::Mutex<()>>,
+    uploaded_roots: Arc<uploaded_roots::UploadedRoots>,
 }
 
 impl PinService {
@@ -97,6 +99,7 @@ impl PinService {
             last_reclaim: Default::default(),
             uploads: Default::default(),
             collecting: Arc::default(),
+            uploaded_roots: uploaded_roots::UploadedRoots::of(local.settings.folder.path()),
         })
     }
 

@@ -5,7 +5,7 @@ use super::PinService;
 use cid::Cid;
 use futures::{StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
-use pinfold_ipfs::{IpfsPin, LocalPinOutcome, StoredDag};
+use pinfold_ipfs::{IpfsPin, LocalPinOutcome, OnMissingBlock, StoredDag};
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::StatusFilter;
 use std::collections::{HashMap, HashSet};
@@ -21,7 +21,7 @@ const SLOW_FAILURE: Duration = Duration::from_secs(1);
 /// A collection goes through the waiting pins twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
-    /// Uploads go on meanwhile, so this pass may wait for incomplete pins.
+    /// Uploads go on meanwhile, so this pass may take a second for each incomplete pin.
     First,
     /// Uploads are refused meanwhile.
     Last,
@@ -116,7 +116,7 @@ impl PinService {
             return Ok(self.pin_plain_fetch(&pin, state, pass).await?.map(Failure::AtRisk));
         }
         let began = Instant::now();
-        let outcome = self.local.tracker().pin_if_here(&cid, pin.mode).await?;
+        let outcome = self.local.tracker().pin_if_here(&cid, pin.mode, OnMissingBlock::GiveUp).await?;
         if ipfs.is_cluster() && outcome == LocalPinOutcome::Refused {
             // Its blocks may be on another board of that cluster than the one that answers now.
             return Ok(Some(Failure::AtRisk(Risk {
@@ -133,7 +133,7 @@ impl PinService {
         if state == IpfsPin::Recursive || !has_root_pin && self.lacks_block(cid, PinMode::Direct).await {
             return Ok(None);
         }
-        // For a missing block below the root, Kubo waits a whole `pin_timeout`, so it is asked only once.
+        // Kubo does not say that a block below the root is missing, but waits for it, so it is asked only once.
         let was_asked = has_root_pin || pass == Pass::Last;
         if pin.mode == PinMode::Recursive && !(was_asked && self.lacks_block(cid, PinMode::Recursive).await) {
             match self.pin_if_whole(cid, PinMode::Recursive).await? {
@@ -146,10 +146,13 @@ impl PinService {
             return Ok(None);
         }
         Ok(match self.pin_if_whole(cid, PinMode::Direct).await? {
-            PinAttempt::Unwritten(risk) if pin.mode == PinMode::Direct => Some(risk),
+            PinAttempt::Unwritten(risk)
+                if pin.mode == PinMode::Direct || self.is_uploaded_root(*cid).await? =>
+            {
+                Some(risk)
+            }
             PinAttempt::AtRisk(risk) => Some(risk),
-            // A dead pin must not block the collection that makes room on a full disk. The board that has acknowledged an
-            // upload keeps its root: with a pin if it was a holder, and as a last copy while it is none.
+            // A dead pin must not block the collection that makes room on a full disk.
             _ => None,
         })
     }
@@ -161,7 +164,7 @@ impl PinService {
     async fn pin_if_whole(&self, cid: &Cid, mode: PinMode) -> Result<PinAttempt> {
         let mut outcome = LocalPinOutcome::Refused;
         for _ in 0..PIN_ATTEMPTS {
-            outcome = self.local.tracker().pin_if_here(cid, mode).await?;
+            outcome = self.local.tracker().pin_if_here(cid, mode, OnMissingBlock::GiveUp).await?;
             if outcome == LocalPinOutcome::Pinned {
                 break;
             }

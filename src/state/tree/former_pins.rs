@@ -5,7 +5,8 @@
 
 use super::bundle::is_private;
 use super::content::SEARCHED_USERS;
-use super::{is_common, rows, EntryId, Lookup, Tree, REMOVED, ROOT};
+use super::publicity::is_private_in;
+use super::{rows, EntryId, Lookup, Tree, REMOVED, ROOT};
 use crate::store::Table;
 use crate::transaction::Transaction;
 use crate::{version, Pin, PinReader};
@@ -94,10 +95,7 @@ fn has_private_folder(state: &impl Lookup, cid: &Cid, rest: Option<&Pin>, claim:
     }
     for id in entries {
         let Some(path) = state.path_to(id)? else { continue };
-        if [ROOT, REMOVED].contains(&path.area())
-            && path.remnant().is_none()
-            && !is_common(state.access(&path)?.as_ref())
-        {
+        if is_private_in(&[ROOT, REMOVED], &path, state)? {
             return Ok(true);
         }
     }

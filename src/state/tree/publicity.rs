@@ -2,8 +2,8 @@
 
 use super::mirrors::{MirrorLookup as _, Mirroring};
 use super::{
-    deleted_files, direct_pins, has_private_mark, is_common, unfinished_folders, EntryId, Lookup as _,
-    NodePath, RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, ROOT,
+    deleted_files, direct_pins, has_private_mark, is_common, unfinished_folders, EntryId, Lookup, NodePath,
+    RestoreLookup as _, StoredCid, Tree, Viewer, LINKED, ROOT,
 };
 use crate::roster::Roster;
 use crate::{mark_in, ClaimShare, ClaimShares, Command, Pin, PinReader};
@@ -55,11 +55,12 @@ pub fn depends_on_hiding(pin: &Pin, tree: &Tree) -> Result<bool> {
 
 /// Whether a private file in one of these areas needs a pin, and withholds it for as long as it stays there.
 pub fn has_private_file(cid: &Cid, areas: &[EntryId], tree: &Tree) -> Result<bool> {
-    tree.any_user(cid, |path| {
-        Ok(areas.contains(&path.area())
-            && path.remnant().is_none()
-            && !is_common(tree.access(&path)?.as_ref()))
-    })
+    tree.any_user(cid, |path| is_private_in(areas, &path, tree))
+}
+
+/// Runs while the log is applied, so its results must not change within a cluster version.
+pub(super) fn is_private_in(areas: &[EntryId], path: &NodePath, state: &impl Lookup) -> Result<bool> {
+    Ok(areas.contains(&path.area()) && path.remnant().is_none() && !is_common(state.access(path)?.as_ref()))
 }
 
 /// Whether `--all` would not share a line of an export, although it has no mark. Empty files and folders are never private.

@@ -10,8 +10,9 @@ use crate::support::kubo::KuboDaemon;
 use crate::support::node_cluster::{Node, NodeCluster};
 use crate::support::proxied::{ipfs, ipfs_ok, Proxied};
 use serde_json::json;
+use std::fs::File;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 #[test]
@@ -212,42 +213,102 @@ fn is_pinning_for_collection(kubo: &KuboDaemon) -> bool {
     calls.lines().any(|call| call.contains("pin/add") && call.contains("offline=true"))
 }
 
-#[test]
-#[ignore = "slow: CPU time"]
-fn uploads_go_on_while_a_collection_waits_for_a_partly_dead_pin() {
-    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
-    fold.peer(0).does(&["pin", "add", "--no-status", &put_links(&fold, &[&cid_of(1)])]);
-    assert_uploads_go_on(&fold);
-}
-
 fn start_collection(board: &Peer) -> Child {
     let mut collection = pinfold();
     collection.args(["-c", board.path(), "ipfs", "gc", "--local"]).stdout(Stdio::null());
     collection.spawn().expect("pinfold starts")
 }
 
-/// Uploads a file while a collection waits for Kubo to pin something.
-fn assert_uploads_go_on(fold: &NodeCluster) {
-    let board = fold.peer(0);
+/// Kubo waits longer for a missing block than any test does.
+fn patient() -> Option<NodeCluster> {
+    NodeCluster::of(1, Node::Kubo, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into()
+    })
+}
+
+/// Whether a collection succeeds. It has to end in time.
+pub fn collects_in_time(board: &Peer) -> bool {
     let mut collection = start_collection(board);
-    becomes(true, || is_pinning_for_collection(&fold.kubos[0]));
+    becomes(true, || collection.try_wait().expect("a child").is_some());
+    collection.wait().expect("ended").success()
+}
+
+/// A pin of one block that Kubo has, but cannot finish reading, as on a slow disk.
+struct SlowPin {
+    cid: String,
+    block: PathBuf,
+    pipe: File,
+}
+
+impl SlowPin {
+    const TEXT: &str = "on a slow disk";
+
+    fn start(board: &Peer, kubo: &KuboDaemon) -> SlowPin {
+        let child = kubo.add(Self::TEXT.as_bytes(), &["--pin=false", "--raw-leaves"]);
+        let block = block_file(kubo, Self::TEXT.as_bytes());
+        let links = kubo.folder().join("links");
+        std::fs::write(&links, json!([{ "/": child }]).to_string()).expect("written");
+        let cid = kubo.ok(&["dag", "put", links.to_str().expect("UTF-8")]);
+        std::fs::remove_file(&block).expect("removed");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &block, rustix::fs::Mode::RWXU).expect("a pipe");
+        let pipe = File::options().read(true).write(true).open(&block).expect("opened");
+        board.does(&["pin", "add", "--no-status", &cid]);
+        SlowPin { cid, block, pipe }
+    }
+
+    fn finish(self) -> String {
+        let whole = self.block.with_extension("whole");
+        std::fs::write(&whole, Self::TEXT)
+            .and_then(|()| std::fs::rename(&whole, &self.block))
+            .expect("replaced");
+        drop(self.pipe);
+        self.cid
+    }
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn uploads_go_on_while_a_collection_waits_for_a_slow_pin() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let _slow = SlowPin::start(board, kubo);
+    let mut collection = start_collection(board);
+    becomes(true, || is_pinning_for_collection(kubo));
     board.put("meanwhile", "an upload");
     collection.kill().and_then(|()| collection.wait()).expect("ended");
 }
 
 #[test]
 #[ignore = "slow: waits for timeouts"]
+fn a_collection_does_not_wait_for_an_incomplete_folder() {
+    let Some(mut fold) = patient() else { return };
+    let album = add_album(&fold.cluster, &["intact", "lost"]);
+    fold.kubos[0].ok(&["pin", "rm", &album]);
+    std::fs::remove_file(block_file(&fold.kubos[0], text("lost").as_bytes())).unwrap();
+    fold.kubos[0].kill();
+    fold.kubos[0].run();
+    assert!(!collects_in_time(fold.peer(0)));
+    assert!(block_file(&fold.kubos[0], text("intact").as_bytes()).exists());
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_does_not_wait_for_a_partly_dead_update() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let (old, new) = (put_block(&fold, "old", &[]), put_links(&fold, &[&cid_of(1)]));
+    kubo.ok(&["pin", "add", "--recursive=false", &new]);
+    board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {new}"));
+    becomes(true, || kubo.ok(&["diag", "cmds"]).contains("pin/update"));
+    assert!(collects_in_time(board));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
 fn a_collection_waits_for_an_upload_that_began_after_it() {
-    let Some(fold) = Proxied::with(1, |_, config| {
-        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "5s".into();
-    }) else {
-        return;
-    };
-    let (board, kubo, file) = (fold.peer(0), &fold.kubos[0], fold.cluster.path("links"));
-    std::fs::write(&file, json!([{ "/": cid_of(1) }]).to_string()).unwrap();
-    let root = kubo.ok(&["dag", "put", file.to_str().unwrap()]);
-    board.does(&["pin", "add", "--no-status", &root]);
-    board.wait_status(&root, "pin_error", 1);
+    let Some(fold) = Proxied::of(1) else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let slow = SlowPin::start(board, kubo);
     std::thread::scope(|scope| {
         let collection = scope.spawn(|| board.does(&["ipfs", "gc"]));
         becomes(true, || is_pinning_for_collection(kubo));
@@ -255,7 +316,8 @@ fn a_collection_waits_for_an_upload_that_began_after_it() {
             ipfs(board, &["add", "-Q"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         upload.stdin.as_ref().unwrap().write_all(&vec![7; 1 << 20]).unwrap();
         // The collection's first pass ends with this pin.
-        becomes(true, || kubo.has_pinned(&root, "direct"));
+        let root = slow.finish();
+        becomes(true, || kubo.has_pinned(&root, "recursive"));
         drop(upload.stdin.take());
         let cid = ok(upload.wait_with_output().unwrap());
         collection.join().unwrap();
@@ -266,38 +328,18 @@ fn a_collection_waits_for_an_upload_that_began_after_it() {
 #[test]
 #[ignore = "slow: waits for timeouts"]
 fn a_collection_does_not_wait_for_the_fetch_of_an_incomplete_pin() {
-    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| {
-        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
-    }) else {
-        return;
-    };
+    let Some(fold) = patient() else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
     let late = kubo.add(b"arrives late", &["--only-hash", "--raw-leaves"]);
     let (dead, partly_dead) = (cid_of(1), put_links(&fold, &[&late]));
-    // With this pin, the collection does not ask Kubo for the missing block itself.
-    kubo.ok(&["pin", "add", "--recursive=false", &partly_dead]);
     for cid in [&dead, &partly_dead] {
         board.does(&["pin", "add", "--no-status", cid]);
         board.wait_status(cid, "pinning", 1);
     }
-    let mut collection = start_collection(board);
-    becomes(true, || collection.try_wait().expect("a child").is_some());
-    assert!(collection.wait().expect("ended").success());
+    assert!(collects_in_time(board));
     board.wait_status(&dead, "pinning", 1);
     assert_eq!(put_block(&fold, "arrives late", &[]), late);
     board.wait_status(&partly_dead, "pinned", 1);
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn uploads_go_on_while_a_collection_waits_for_an_incomplete_folder() {
-    let Some(mut fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
-    let album = add_album(&fold.cluster, &["intact", "lost"]);
-    fold.kubos[0].ok(&["pin", "rm", &album]);
-    std::fs::remove_file(block_file(&fold.kubos[0], text("lost").as_bytes())).unwrap();
-    fold.kubos[0].kill();
-    fold.kubos[0].run();
-    assert_uploads_go_on(&fold);
 }
 
 #[test]
@@ -327,9 +369,9 @@ fn a_board_that_is_no_holder_keeps_a_put_that_the_holder_cannot_pin() {
 #[test]
 #[ignore = "slow: waits for timeouts"]
 fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
-    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
+    let Some(fold) = patient() else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let texts = ["a", "b", "c", "d", "e", "f"].map(|letter| letter.repeat(10));
+    let texts = b"abcdefghijklmn".map(|letter| char::from(letter).to_string().repeat(10));
     let parts = texts.each_ref().map(|text| kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]));
     let (old, new) = (put_block(&fold, "old", &[]), put_links(&fold, &parts.each_ref().map(String::as_str)));
     kubo.ok(&["pin", "add", "--recursive=false", &new]);
@@ -339,8 +381,8 @@ fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
     std::thread::scope(|scope| {
         let collection = scope.spawn(|| board.does(&["ipfs", "gc", "--local"]));
         becomes(true, || kubo.ok(&["diag", "cmds"]).contains("repo/gc"));
-        for text in texts[1..].iter().rev() {
-            // The source is slow, and sends the first missing block last.
+        for text in texts[1..6].iter().rev().chain(&texts[6..]) {
+            // The source is slow, and sends the first missing block late.
             std::thread::sleep(std::time::Duration::from_millis(1_500));
             put_block(&fold, text, &[]);
         }
@@ -352,15 +394,42 @@ fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
 #[test]
 #[ignore = "slow: waits for timeouts"]
 fn a_second_collection_does_not_run_beside_the_first() {
-    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| {
-        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
-    }) else {
-        return;
-    };
+    let Some(fold) = patient() else { return };
     let board = fold.peer(0);
-    board.does(&["pin", "add", "--no-status", &put_links(&fold, &[&cid_of(1)])]);
+    let _slow = SlowPin::start(board, &fold.kubos[0]);
     let mut first = start_collection(board);
     becomes(true, || is_pinning_for_collection(&fold.kubos[0]));
     first.kill().and_then(|()| first.wait()).expect("ended");
     board.refuses(&["ipfs", "gc"], "collecting garbage already");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_full_kubo_collects_the_root_of_a_failed_fetch_but_not_that_of_a_put() {
+    let Some(mut fold) = Proxied::with(2, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into();
+    }) else {
+        return;
+    };
+    let Some(_disk) = fill_pin_disk(&mut fold.kubos[0], &fold.cluster.path("small")) else { return };
+    let (board, full, file) = (fold.peer(0), &fold.kubos[0], fold.cluster.path("links"));
+    let filler = |number: u32| full.add(number.to_string().as_bytes(), &["--pin=false"]);
+    assert!((0..100).any(|number| !full.output(&["pin", "add", &filler(number)]).status.success()));
+    for (is_put, dead) in [(false, cid_of(1)), (true, cid_of(2))] {
+        std::fs::write(&file, json!([{ "/": dead }]).to_string()).unwrap();
+        let root = full.ok(&["dag", "put", file.to_str().unwrap()]);
+        if is_put {
+            board.json("POST", &format!("/pins/{root}?replication=1&user-allocations={}", fold.peer(1).id()));
+            assert_eq!(ipfs_ok(board, &["dag", "put", "--pin", file.to_str().unwrap()]).trim(), root);
+        }
+        board.json("POST", &format!("/pins/{root}?replication=-1"));
+        board.wait_status(&root, "pin_error", 2);
+        if is_put {
+            board.refuses(&["ipfs", "gc", "--local"], "cannot write its pin");
+        } else {
+            board.does(&["ipfs", "gc", "--local"]);
+        }
+        assert_eq!(full.output(&["--offline", "block", "stat", &root]).status.success(), is_put);
+    }
+    fold.kubos[0].kill();
 }

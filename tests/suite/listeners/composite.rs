@@ -354,3 +354,32 @@ fn an_upload_whose_pin_the_lower_cluster_has_refused_is_not_collected() {
     support::files::becomes(true, || board.ctl(&["ipfs", "gc"]).status.success());
     assert_eq!(ipfs_ok(&lower.peers[0], &["cat", cid.trim()]), "the only copy");
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_refused_pin_blocks_a_collection_although_the_contacted_board_lacks_its_blocks() {
+    let mut lower = leaf(2, "lower");
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(&lower.peers[0])]));
+    let (board, elsewhere) = (&upper.peers[0], cid_of(1));
+    lower.peers[1].kill();
+    board.does(&["pin", "add", "--no-status", &elsewhere]);
+    board.wait_status(&elsewhere, "pin_error", 1);
+    board.refuses(&["ipfs", "gc"], &format!("does not accept the pin of {elsewhere}"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_on_two_levels_above_kubo_does_not_wait_for_dead_pins() {
+    let be_patient = |config: &mut Value| config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
+    let Some(lower) = Proxied::with(1, |_, config| be_patient(config)) else { return };
+    let upper = Cluster::with(1, |_, config| {
+        behind(config, &[proxy_of(lower.peer(0))]);
+        be_patient(config);
+    });
+    let (board, kubo) = (&upper.peers[0], &lower.kubos[0]);
+    let links = file(&upper, "links", format!(r#"[{{"/":"{}"}}]"#, cid_of(1)).as_bytes());
+    let partly_dead = kubo.ok(&["dag", "put", &links]);
+    board.runs(&format!("pin add --no-status {partly_dead}; pin add --no-status {}", cid_of(2)));
+    assert!(crate::faults::kubo_collections::collects_in_time(board));
+    assert!(kubo.has_pinned(&partly_dead, "direct"));
+}

@@ -8,7 +8,7 @@ use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::{PinMode, Shortfall};
 use pinfold_ipfs::unixfs::{links_of, BlockGetter};
-use pinfold_ipfs::{copy_dag, is_unsupported, IpfsPin, LocalPinOutcome};
+use pinfold_ipfs::{copy_dag, is_unsupported, IpfsPin, LocalPinOutcome, OnMissingBlock};
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_state::Pin;
 use std::sync::Arc;
@@ -51,14 +51,24 @@ impl FileService {
     /// Has Kubo pin what was uploaded now, since a collection on Kubo itself could come before the tracker's turn.
     async fn pin_in_kubo(&self, pin: &Pin, mode: PinMode) -> Result<()> {
         let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
-        if ipfs.embedded().is_some() || ipfs.is_cluster() || !pin.is_allocated_to(&self.local.me) {
+        if ipfs.embedded().is_some() || ipfs.is_cluster() {
             return Ok(());
         }
         // A lower cluster shows itself only in its first answer to this call.
         if ipfs.pin_state(cid).await? == IpfsPin::Recursive || ipfs.is_cluster() {
             return Ok(());
         }
-        let is_whole = match self.local.tracker().pin_if_here(cid, mode).await? {
+        if pin.is_allocated_to(&self.local.me) {
+            self.pin_as_holder(cid, mode).await?;
+        }
+        if mode == PinMode::Direct {
+            self.pins.note_uploaded_root(*cid).await?;
+        }
+        Ok(())
+    }
+
+    async fn pin_as_holder(&self, cid: &Cid, mode: PinMode) -> Result<()> {
+        let is_whole = match self.local.tracker().pin_if_here(cid, mode, OnMissingBlock::Wait).await? {
             LocalPinOutcome::Pinned | LocalPinOutcome::Recorded => true,
             // A collection may still be on its way to these blocks.
             LocalPinOutcome::TimedOut => false,
@@ -69,7 +79,7 @@ impl FileService {
                 )));
             }
             // If Kubo has had another reason, the pin's status shows it.
-            LocalPinOutcome::Refused => match ipfs.verify(cid, mode).await {
+            LocalPinOutcome::Refused => match self.local.ipfs.verify(cid, mode).await {
                 Err(error) if is_unsupported(&error) => true,
                 verified => verified?,
             },

@@ -1,0 +1,108 @@
+//! `uploaded-roots/`: an empty file for each block with links that a client has put into this peer's Kubo.
+//!
+//! Until its links arrive, such a block looks like the root of a fetch that has failed. A collection in a Kubo that cannot
+//! write pins has to delete those to make room, but an upload may be the only copy.
+
+use super::PinService;
+use crate::local::LocalPeer;
+use cid::Cid;
+use parking_lot::Mutex;
+use pinfold_base::error::{Context as _, Result};
+use pinfold_base::{durable, runtime};
+use pinfold_ipfs::unixfs::hash;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The fewest new files between two sweeps.
+const SWEEP_AFTER: usize = 1_000;
+
+/// All methods block.
+pub(super) struct UploadedRoots {
+    folder: PathBuf,
+    /// How many files may be added before the next sweep. The lock keeps a sweep from deleting a new file.
+    until_sweep: Mutex<usize>,
+}
+
+impl UploadedRoots {
+    pub(super) fn of(peer_folder: &Path) -> Arc<Self> {
+        Arc::new(UploadedRoots { folder: peer_folder.join("uploaded-roots"), until_sweep: Mutex::new(0) })
+    }
+
+    fn add(&self, cid: &Cid, is_needed: impl Fn(&Cid) -> Result<bool>) -> Result<()> {
+        let mut until_sweep = self.until_sweep.lock();
+        if *until_sweep == 0 || !self.folder.is_dir() {
+            durable::make_folder(&self.folder)?;
+            // Waiting longer after a larger sweep keeps the total work in proportion to the uploads.
+            *until_sweep = self.sweep(is_needed)?.max(SWEEP_AFTER);
+        }
+        *until_sweep -= 1;
+        let file = self.folder.join(cid.to_string());
+        std::fs::File::create(&file).context(format_args!("creating {}", file.display()))?;
+        drop(until_sweep);
+        durable::sync_folder(&self.folder)
+    }
+
+    /// Returns how many files stay.
+    fn sweep(&self, is_needed: impl Fn(&Cid) -> Result<bool>) -> Result<usize> {
+        let (listing, mut kept) = (format!("listing {}", self.folder.display()), 0);
+        for file in std::fs::read_dir(&self.folder).context(&listing)? {
+            let file = file.context(&listing)?;
+            let Ok(cid) = file.file_name().to_string_lossy().parse::<Cid>() else { continue };
+            if is_needed(&cid)? {
+                kept += 1;
+            } else {
+                std::fs::remove_file(file.path())
+                    .context(format_args!("deleting {}", file.path().display()))?;
+            }
+        }
+        Ok(kept)
+    }
+
+    fn contains(&self, cid: &Cid) -> Result<bool> {
+        let file = self.folder.join(cid.to_string());
+        file.try_exists().context(format_args!("looking for {}", file.display()))
+    }
+}
+
+/// Once a board has had all of a pin, the guard of last copies covers the root too.
+fn is_unfinished(local: &LocalPeer, cid: &Cid) -> Result<bool> {
+    Ok(local.find(cid)?.is_some() && local.tracker().held(&cid.to_bytes())? != Some(true))
+}
+
+impl PinService {
+    /// Records, durably, that a client has put the root of this pin into Kubo without the blocks that it links to.
+    ///
+    /// # Errors
+    /// If the peer's folder cannot be written.
+    pub async fn note_uploaded_root(&self, cid: Cid) -> Result<()> {
+        if hash::inline_content(&cid).is_some() {
+            return Ok(());
+        }
+        let (roots, local) = (self.uploaded_roots.clone(), self.local.clone());
+        runtime::unblock(move || roots.add(&cid, |other| is_unfinished(&local, other))).await
+    }
+
+    pub(super) async fn is_uploaded_root(&self, cid: Cid) -> Result<bool> {
+        let roots = self.uploaded_roots.clone();
+        runtime::unblock(move || Ok(hash::inline_content(&cid).is_none() && roots.contains(&cid)?)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_root_stays_through_restarts_until_it_is_not_needed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let [waiting, finished, new] = [b"a", b"b", b"c"].map(|data| hash::cid_of(1, hash::RAW, data));
+        let roots = UploadedRoots::of(folder.path());
+        assert_eq!(roots.contains(&waiting), Ok(false));
+        for cid in [waiting, finished] {
+            roots.add(&cid, |_| Ok(true)).expect("added");
+        }
+        let restarted = UploadedRoots::of(folder.path());
+        restarted.add(&new, |cid| Ok(*cid == waiting)).expect("added");
+        assert_eq!([waiting, finished, new].map(|cid| restarted.contains(&cid)), [true, false, true].map(Ok));
+    }
+}
