@@ -8,7 +8,7 @@ use crate::local::LocalPeer;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::{Context as _, Result};
-use pinfold_base::{durable, runtime};
+use pinfold_base::{durable, lookup, runtime};
 use pinfold_ipfs::unixfs::hash;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl UploadedRoots {
 
     fn add(&self, cid: &Cid, is_needed: impl Fn(&Cid) -> Result<bool>) -> Result<()> {
         let mut until_sweep = self.until_sweep.lock();
-        if *until_sweep == 0 || !self.folder.is_dir() {
+        if *until_sweep == 0 || !lookup::is_dir(&self.folder)? {
             durable::make_folder(&self.folder)?;
             // Waiting longer after a larger sweep keeps the total work in proportion to the uploads.
             *until_sweep = self.sweep(is_needed)?.max(SWEEP_AFTER);
@@ -59,8 +59,7 @@ impl UploadedRoots {
     }
 
     fn contains(&self, cid: &Cid) -> Result<bool> {
-        let file = self.folder.join(cid.to_string());
-        file.try_exists().context(format_args!("looking for {}", file.display()))
+        lookup::exists(&self.folder.join(cid.to_string()))
     }
 }
 
