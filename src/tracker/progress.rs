@@ -9,39 +9,62 @@ use super::runner::Tracker;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
-use pinfold_ipfs::PinProgress;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-/// Blocks reached by each running pin.
+/// A pin's block count, and when it last grew, in the tracker's milliseconds.
+pub(super) struct LastProgress {
+    blocks: AtomicU64,
+    at: AtomicU64,
+}
+
+impl LastProgress {
+    pub(super) fn new(now: u64) -> Self {
+        LastProgress { blocks: AtomicU64::new(0), at: AtomicU64::new(now) }
+    }
+
+    pub(super) fn to(&self, blocks: u64, now: u64) {
+        if self.blocks.fetch_max(blocks, Relaxed) < blocks {
+            self.at.store(now, Relaxed);
+        }
+    }
+
+    pub(super) fn blocks(&self) -> u64 {
+        self.blocks.load(Relaxed)
+    }
+
+    /// The time since the last new block, or since the pin began.
+    pub(super) fn age(&self, now: u64) -> Duration {
+        Duration::from_millis(now.saturating_sub(self.at.load(Relaxed)))
+    }
+}
+
+/// The progress of each running pin.
 #[derive(Clone, Default)]
-pub(super) struct ProgressTable(Arc<Mutex<HashMap<Key, Arc<AtomicU64>>>>);
+pub(super) struct ProgressTable(Arc<Mutex<HashMap<Key, Arc<LastProgress>>>>);
 
 /// A running pin's entry in the table, removed on drop.
 pub(super) struct ProgressGuard {
     progress_table: ProgressTable,
     key: Key,
-    blocks: Arc<AtomicU64>,
+    progress: Arc<LastProgress>,
 }
 
 impl ProgressTable {
-    pub(super) fn begin(&self, key: &Key) -> ProgressGuard {
-        let blocks = Arc::new(AtomicU64::new(0));
-        self.0.lock().insert(key.clone(), blocks.clone());
-        ProgressGuard { progress_table: self.clone(), key: key.clone(), blocks }
+    pub(super) fn begin(&self, key: &Key, progress: &Arc<LastProgress>) -> ProgressGuard {
+        self.0.lock().insert(key.clone(), progress.clone());
+        ProgressGuard { progress_table: self.clone(), key: key.clone(), progress: progress.clone() }
     }
 
     pub(super) fn read(&self, key: &[u8]) -> u64 {
-        self.0.lock().get(key).map_or(0, |blocks| blocks.load(Ordering::Relaxed))
+        self.0.lock().get(key).map_or(0, |progress| progress.blocks())
     }
-}
 
-impl ProgressGuard {
-    /// The pin's progress callback.
-    pub(super) fn report(&self) -> PinProgress {
-        let blocks = self.blocks.clone();
-        Arc::new(move |reached| blocks.store(reached, Ordering::Relaxed))
+    /// The attempts that are running now. Each one's progress is gone when it has ended.
+    pub(super) fn running(&self) -> Vec<(Key, Weak<LastProgress>)> {
+        self.0.lock().iter().map(|(key, progress)| (key.clone(), Arc::downgrade(progress))).collect()
     }
 }
 
@@ -49,7 +72,7 @@ impl Drop for ProgressGuard {
     fn drop(&mut self) {
         let mut progress_table = self.progress_table.0.lock();
         // A newer attempt at the same CID may have replaced the entry.
-        if progress_table.get(&self.key).is_some_and(|b| Arc::ptr_eq(b, &self.blocks)) {
+        if progress_table.get(&self.key).is_some_and(|entry| Arc::ptr_eq(entry, &self.progress)) {
             progress_table.remove(&self.key);
         }
     }
@@ -83,11 +106,15 @@ mod tests {
     fn an_outdated_attempt_does_not_take_the_new_one_off_the_board() {
         let progress_table = ProgressTable::default();
         let key: Key = vec![1];
-        let old = progress_table.begin(&key);
-        old.report()(7);
+        let begin_with = |blocks| {
+            let progress = Arc::new(LastProgress::new(0));
+            let running = progress_table.begin(&key, &progress);
+            progress.to(blocks, 1);
+            running
+        };
+        let old = begin_with(7);
         assert_eq!(progress_table.read(&key), 7);
-        let new = progress_table.begin(&key);
-        new.report()(3);
+        let new = begin_with(3);
         drop(old);
         assert_eq!(progress_table.read(&key), 3);
         drop(new);

@@ -21,7 +21,7 @@ use super::outcome::conclude;
 use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
 use super::presence::{NodePresence, Outage};
 use super::probing::{self, ProbePass, ProbeRequests};
-use super::progress::ProgressTable;
+use super::progress::{LastProgress, ProgressTable};
 use super::queue::{EnqueueResult, Job, JobOutcome, JobQueue, Key, Op, PendingOp, QueueLimits, StallAction};
 use super::rows::{row, RowReader, StatusRow};
 use super::scan::{self, ScanCursor, ScanKind};
@@ -44,8 +44,7 @@ use pinfold_state::tree::{Lookup as _, StoredCid, Tree};
 use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -857,12 +856,10 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     let (update_from, providers) = (pruned_from.or(updated_from), pin.origins);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
     let moved = Arc::new(LastProgress::new(inner.now()));
-    let running = inner.progress_table.begin(&job.key);
-    let report_blocks = running.report();
+    let _running = inner.progress_table.begin(&job.key, &moved);
     let progress = {
         let (inner, moved) = (Arc::downgrade(inner), moved.clone());
         move |blocks| {
-            report_blocks(blocks);
             if let Some(inner) = inner.upgrade() {
                 moved.to(blocks, inner.now());
             }
@@ -885,28 +882,10 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     }
 }
 
-/// A pin's block count, and when it last grew.
-struct LastProgress {
-    blocks: AtomicU64,
-    at: AtomicU64,
-}
-
-impl LastProgress {
-    fn new(now: u64) -> Self {
-        LastProgress { blocks: AtomicU64::new(0), at: AtomicU64::new(now) }
-    }
-
-    fn to(&self, blocks: u64, now: u64) {
-        if self.blocks.fetch_max(blocks, Relaxed) < blocks {
-            self.at.store(now, Relaxed);
-        }
-    }
-
-    /// The time left until the pin counts as stalled.
-    fn time_to_stall(&self, now: u64) -> Duration {
-        let limit = if self.blocks.load(Relaxed) == 0 { FIRST_BLOCK_WAIT } else { STALL_AFTER };
-        limit.saturating_sub(Duration::from_millis(now.saturating_sub(self.at.load(Relaxed))))
-    }
+/// The time left until a pin counts as stalled.
+fn time_to_stall(moved: &LastProgress, now: u64) -> Duration {
+    let limit = if moved.blocks() == 0 { FIRST_BLOCK_WAIT } else { STALL_AFTER };
+    limit.saturating_sub(moved.age(now))
 }
 
 /// Makes a pin without progress give up its worker while others wait, and make way for a collection. Ends when the pin was replaced.
@@ -915,11 +894,8 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
     loop {
         runtime::sleep(delay).await;
         delay = STALL_POLL_INTERVAL;
-        let blocks_collection = || inner.is_paused() && moved.time_to_stall(inner.now()).is_zero();
-        if blocks_collection()
-            && inner.waits_in_vain(job, moved.blocks.load(Relaxed) > 0).await
-            && blocks_collection()
-        {
+        let blocks_collection = || inner.is_paused() && time_to_stall(moved, inner.now()).is_zero();
+        if blocks_collection() && inner.waits_in_vain(job, moved.blocks() > 0).await && blocks_collection() {
             inner.postpone(job);
         }
         let now = inner.now();
@@ -928,7 +904,7 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
             if !queue.is_current(job) {
                 return;
             }
-            if !moved.time_to_stall(now).is_zero() {
+            if !time_to_stall(moved, now).is_zero() {
                 queue.moves(job);
                 continue;
             }

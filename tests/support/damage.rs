@@ -31,7 +31,9 @@ pub fn only_archive(backup: impl AsRef<Path>) -> PathBuf {
 /// The file in which a Kubo keeps the block with these bytes.
 pub fn block_file(kubo: &super::kubo::KuboDaemon, part: &[u8]) -> PathBuf {
     let has_it = |file: &PathBuf| {
-        std::fs::read(file).is_ok_and(|bytes| bytes.windows(part.len()).any(|some| some == part))
+        // Some tests replace a block with a pipe.
+        file.metadata().is_ok_and(|found| found.is_file())
+            && std::fs::read(file).is_ok_and(|bytes| bytes.windows(part.len()).any(|some| some == part))
     };
     files_below(&kubo.folder().join("blocks")).into_iter().find(has_it).expect("a block")
 }

@@ -293,9 +293,7 @@ impl Proxy {
             InterceptedCall::Add => self.add(call).await,
             InterceptedCall::RepoStat => self.repo_stat(&call).await,
             InterceptedCall::RepoGc => self.repo_gc(&call).await,
-            kind @ (InterceptedCall::BlockPut | InterceptedCall::DagPut)
-                if call.query.flag("pin", false)? =>
-            {
+            kind @ (InterceptedCall::BlockPut | InterceptedCall::DagPut) if self.follows_put(&call)? => {
                 Box::pin(self.put(call, kind)).await
             }
             InterceptedCall::DagImport

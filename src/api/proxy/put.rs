@@ -1,7 +1,8 @@
 //! `block/put` and `dag/put` with `pin=true`: stored by the IPFS side, pinned by the cluster.
 //!
 //! The IPFS side is told not to pin (its own pins are not the cluster's), and every CID that its answer names
-//! is pinned in the cluster before the line goes on to the client.
+//! is pinned in the cluster before the line goes on to the client. If that side is a lower cluster, it is told that a pin
+//! will follow.
 
 use super::{responses, InterceptedCall, Proxy, ProxyBackend, ProxyCall};
 use crate::http::stream::{ndjson, written, OnSuccess};
@@ -23,8 +24,16 @@ use serde_json::{json, Value};
 const MAX_LINE: usize = 64 << 10;
 /// Most values in one `dag/put` beside Kubo, since their CIDs wait in memory.
 const MAX_VALUES: usize = 100_000;
+/// Marks a put without `pin` whose blocks an upper cluster is going to pin. Kubo ignores this header.
+const PINNED_ABOVE: &str = "x-pinfold-pinned-above";
 
 impl Proxy {
+    /// Whether a put is for [`Proxy::put`], and is not just forwarded.
+    pub(super) fn follows_put(&self, call: &ProxyCall) -> Result<bool> {
+        Ok(call.query.flag("pin", false)?
+            || call.parts.headers.contains_key(PINNED_ABOVE) && matches!(self.origin, ProxyBackend::Kubo(..)))
+    }
+
     pub(super) async fn put(&self, call: ProxyCall, kind: InterceptedCall) -> Result<Response> {
         let files = self.files(&call);
         let pins = files.pins()?;
@@ -35,7 +44,9 @@ impl Proxy {
             ProxyBackend::Kubo(..) => (None, Some(pins.hold_collections()?)),
         };
         let text_option = ["encoding", "enc"].into_iter().find(|name| call.query.get(name) == Some("text"));
+        let is_pinned_here = call.query.flag("pin", false)?;
         let mut request = call.into_request()?;
+        request.headers_mut().insert(PINNED_ABOVE, HeaderValue::from_static("1"));
         *request.uri_mut() = with_option(request.uri(), "pin", "false")?;
         if let Some(name) = text_option {
             // We parse the node's output, so it must be JSON.
@@ -50,7 +61,7 @@ impl Proxy {
             stored = after_commit(stored).await?;
         }
         let warnings = WarningHeaders::default();
-        let lines = pinned(pins, warnings.clone(), gc_guard, stored);
+        let lines = pinned(pins, is_pinned_here, warnings.clone(), gc_guard, stored);
         if text_option.is_some() {
             let mut response = responses::streamed(written(lines, append_cid, OnSuccess::NoTrailer).await?);
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
@@ -83,28 +94,29 @@ async fn after_commit(lines: BoxStream<'static, Result<Value>>) -> Result<BoxStr
     Ok(stream::iter(cids).map(|cid| Ok(json!({ "Cid": { "/": cid } }))).boxed())
 }
 
-/// Relays each response line once its CID is pinned. Meanwhile, `gc_guard` holds off garbage collection.
+/// Relays each response line once its CID is pinned, or is recorded for an upper cluster's pin.
+/// Meanwhile, `gc_guard` holds off garbage collection.
 fn pinned(
     pins: PinView,
+    is_pinned_here: bool,
     warnings: WarningHeaders,
     gc_guard: impl Send + 'static,
     stored: BoxStream<'static, Result<Value>>,
 ) -> BoxStream<'static, Result<Value>> {
     stream::try_unfold(
         (stored, pins, warnings, gc_guard),
-        |(mut stored, pins, warnings, gc_guard)| async move {
+        move |(mut stored, pins, warnings, gc_guard)| async move {
             let Some(line) = stored.try_next().await? else { return Ok(None) };
-            let line = pin_named(&pins, &warnings, line).await?;
+            let cid = content::exact_cid(cid_in(&line)?)?;
+            if is_pinned_here {
+                warnings.note(pins.pin_local_content(cid, PinMode::Direct).await?);
+            } else {
+                pins.note_uploaded_root(cid).await?;
+            }
             Ok(Some((line, (stored, pins, warnings, gc_guard))))
         },
     )
     .boxed()
-}
-
-async fn pin_named(pins: &PinView, warnings: &WarningHeaders, line: Value) -> Result<Value> {
-    let cid = content::exact_cid(cid_in(&line)?)?;
-    warnings.note(pins.pin_local_content(cid, PinMode::Direct).await?);
-    Ok(line)
 }
 
 fn cid_in(line: &Value) -> Result<&str> {

@@ -306,6 +306,11 @@ impl PinView {
         self.0.service.pin_local_content(cid, uploaded).await
     }
 
+    /// Records a block that the caller has stored in this board's Kubo for a pin of an upper cluster.
+    pub async fn note_uploaded_root(&self, cid: Cid) -> Result<()> {
+        self.changing()?.note_uploaded_root(cid).await
+    }
+
     /// The request that currently holds a name.
     #[boxed]
     pub async fn holder_of(&self, name: &str) -> Result<Option<RequestId>> {

@@ -247,22 +247,22 @@ pub(super) struct GcLine {
     error: Option<String>,
 }
 
-#[derive(Deserialize, PartialEq, Eq, Hash)]
+#[derive(Deserialize)]
 struct CidLink {
     #[serde(rename = "/", default)]
     cid: Option<String>,
 }
 
 /// `bitswap/wantlist`.
-#[derive(Deserialize, PartialEq, Eq)]
+#[derive(Deserialize)]
 pub(super) struct WantlistAnswer {
     #[serde(rename = "Keys", default)]
-    keys: Option<HashSet<CidLink>>,
+    keys: Option<Vec<CidLink>>,
 }
 
 impl WantlistAnswer {
-    pub(super) fn is_empty(&self) -> bool {
-        self.keys.as_ref().is_none_or(HashSet::is_empty)
+    pub(super) fn into_cids(self) -> HashSet<Cid> {
+        self.keys.into_iter().flatten().filter_map(|link| link.cid?.parse().ok()).collect()
     }
 }
 

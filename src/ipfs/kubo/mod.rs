@@ -462,7 +462,7 @@ impl Ipfs for Kubo {
     }
 
     async fn is_fetching_in_vain(&self, period: Duration) -> Result<bool> {
-        self.keeps_its_wantlist(period).await
+        self.gets_no_wanted_block(period).await
     }
 
     async fn probe(&self, cid: &Cid, _mode: PinMode) -> Result<Availability> {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -67,13 +68,29 @@ impl Kubo {
     }
 
     /// See [`crate::Ipfs::is_fetching_in_vain`].
-    pub(super) async fn keeps_its_wantlist(&self, period: Duration) -> Result<bool> {
-        let wantlist = || self.ask::<WantlistAnswer>("bitswap/wantlist", self.config.ipfs_request_timeout);
-        let before = wantlist().await?;
+    pub(super) async fn gets_no_wanted_block(&self, period: Duration) -> Result<bool> {
+        let before = self.wantlist().await?;
         if before.is_empty() {
             return Ok(false);
         }
         runtime::sleep(period).await;
-        Ok(wantlist().await? == before)
+        let after = self.wantlist().await?;
+        if !after.is_subset(&before) {
+            return Ok(false);
+        }
+        // The blocks of a cancelled pin leave the list too.
+        for cid in before.difference(&after) {
+            if self.read_stored_blocks(cid, PinMode::Direct).await? != StoredDag::Incomplete(*cid) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn wantlist(&self) -> Result<HashSet<Cid>> {
+        Ok(self
+            .ask::<WantlistAnswer>("bitswap/wantlist", self.config.ipfs_request_timeout)
+            .await?
+            .into_cids())
     }
 }

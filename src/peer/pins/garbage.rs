@@ -189,10 +189,10 @@ impl PinService {
         self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
         let mut failures = PinFailures::default();
         self.pin_what_is_here(Pass::First, &mut failures).await?;
+        self.local.tracker().wait_for_fetches().await;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
         let turn = wait_for_turn(|| std::future::ready(take_turn())).await?;
-        self.pin_what_is_here(Pass::Last, &mut failures).await?;
-        self.check_no_last_copies(&failures).await?;
+        self.protect_unpinned_content(&mut failures).await?;
         // Not earlier: until now, the tracker saves the content of new pins. A lower cluster takes pins while it collects.
         let mut pause = (!self.local.ipfs.is_cluster()).then(|| self.local.tracker().pause_jobs());
         let removed = self.local.ipfs.gc().await?;
@@ -202,6 +202,22 @@ impl PinService {
             _ = (&turn, &alone);
         });
         Ok(removed.boxed())
+    }
+
+    /// The last pass covers the plain pins that this board is to hold, and the check covers all others.
+    async fn protect_unpinned_content(&self, failures: &mut PinFailures) -> Result<()> {
+        let applied = self.local.state.applied().index;
+        self.pin_what_is_here(Pass::Last, failures).await?;
+        self.check_no_last_copies(failures).await?;
+        // Both have skipped a pin that was given to this board between them.
+        if self.local.state.applied().index != applied {
+            let at_risk = failures.count_at_risk();
+            self.pin_what_is_here(Pass::Last, failures).await?;
+            if failures.count_at_risk() > at_risk {
+                self.check_no_last_copies(failures).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Waits, for a limited time, until the tracker has no pins with these statuses.

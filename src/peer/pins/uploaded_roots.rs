@@ -1,4 +1,4 @@
-//! `uploaded-roots/`: an empty file for each block with links that a client has put into this peer's Kubo.
+//! `uploaded-roots/`: an empty file for each block that may have links, and that a client has put into this peer's Kubo.
 //!
 //! Until its links arrive, such a block looks like the root of a fetch that has failed. A collection in a Kubo that cannot
 //! write pins has to delete those to make room, but an upload may be the only copy.
@@ -12,9 +12,12 @@ use pinfold_base::{durable, lookup, runtime};
 use pinfold_ipfs::unixfs::hash;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The fewest new files between two sweeps.
 const SWEEP_AFTER: usize = 1_000;
+/// How long a file stays without a pin. That of an upper cluster follows later, and only when this cluster has a majority.
+const WAIT_FOR_PIN: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// All methods block.
 pub(super) struct UploadedRoots {
@@ -28,7 +31,7 @@ impl UploadedRoots {
         Arc::new(UploadedRoots { folder: peer_folder.join("uploaded-roots"), until_sweep: Mutex::new(0) })
     }
 
-    fn add(&self, cid: &Cid, is_needed: impl Fn(&Cid) -> Result<bool>) -> Result<()> {
+    fn add(&self, cid: &Cid, is_needed: impl Fn(&Cid, Duration) -> Result<bool>) -> Result<()> {
         let mut until_sweep = self.until_sweep.lock();
         if *until_sweep == 0 || !lookup::is_dir(&self.folder)? {
             durable::make_folder(&self.folder)?;
@@ -42,13 +45,14 @@ impl UploadedRoots {
         durable::sync_folder(&self.folder)
     }
 
-    /// Returns how many files stay.
-    fn sweep(&self, is_needed: impl Fn(&Cid) -> Result<bool>) -> Result<usize> {
+    /// `is_needed` also gets the age of a file. Returns how many files stay.
+    fn sweep(&self, is_needed: impl Fn(&Cid, Duration) -> Result<bool>) -> Result<usize> {
         let (listing, mut kept) = (format!("listing {}", self.folder.display()), 0);
         for file in std::fs::read_dir(&self.folder).context(&listing)? {
             let file = file.context(&listing)?;
             let Ok(cid) = file.file_name().to_string_lossy().parse::<Cid>() else { continue };
-            if is_needed(&cid)? {
+            let written = file.metadata().and_then(|found| found.modified()).context(&listing)?;
+            if is_needed(&cid, written.elapsed().unwrap_or_default())? {
                 kept += 1;
             } else {
                 std::fs::remove_file(file.path())
@@ -63,9 +67,17 @@ impl UploadedRoots {
     }
 }
 
+/// A raw block has no links, and an inline one cannot be lost.
+fn may_be_recorded(cid: &Cid) -> bool {
+    cid.codec() != hash::RAW && hash::inline_content(cid).is_none()
+}
+
 /// Once a board has had all of a pin, the guard of last copies covers the root too.
-fn is_unfinished(local: &LocalPeer, cid: &Cid) -> Result<bool> {
-    Ok(local.find(cid)?.is_some() && local.tracker().held(&cid.to_bytes())? != Some(true))
+fn is_unfinished(local: &LocalPeer, cid: &Cid, age: Duration) -> Result<bool> {
+    if local.find(cid)?.is_none() {
+        return Ok(age < WAIT_FOR_PIN);
+    }
+    Ok(local.tracker().held(&cid.to_bytes())? != Some(true))
 }
 
 impl PinService {
@@ -74,16 +86,16 @@ impl PinService {
     /// # Errors
     /// If the peer's folder cannot be written.
     pub async fn note_uploaded_root(&self, cid: Cid) -> Result<()> {
-        if hash::inline_content(&cid).is_some() {
+        if !may_be_recorded(&cid) {
             return Ok(());
         }
         let (roots, local) = (self.uploaded_roots.clone(), self.local.clone());
-        runtime::unblock(move || roots.add(&cid, |other| is_unfinished(&local, other))).await
+        runtime::unblock(move || roots.add(&cid, |other, age| is_unfinished(&local, other, age))).await
     }
 
     pub(super) async fn is_uploaded_root(&self, cid: Cid) -> Result<bool> {
         let roots = self.uploaded_roots.clone();
-        runtime::unblock(move || Ok(hash::inline_content(&cid).is_none() && roots.contains(&cid)?)).await
+        runtime::unblock(move || Ok(may_be_recorded(&cid) && roots.contains(&cid)?)).await
     }
 }
 
@@ -98,10 +110,10 @@ mod tests {
         let roots = UploadedRoots::of(folder.path());
         assert_eq!(roots.contains(&waiting), Ok(false));
         for cid in [waiting, finished] {
-            roots.add(&cid, |_| Ok(true)).expect("added");
+            roots.add(&cid, |_, _| Ok(true)).expect("added");
         }
         let restarted = UploadedRoots::of(folder.path());
-        restarted.add(&new, |cid| Ok(*cid == waiting)).expect("added");
+        restarted.add(&new, |cid, _| Ok(*cid == waiting)).expect("added");
         assert_eq!([waiting, finished, new].map(|cid| restarted.contains(&cid)), [true, false, true].map(Ok));
     }
 }

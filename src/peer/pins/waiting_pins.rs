@@ -18,7 +18,7 @@ const MAX_AT_RISK: usize = 5_000;
 /// A failure that has taken this long is not worth repeating while uploads are refused.
 const SLOW_FAILURE: Duration = Duration::from_secs(1);
 
-/// A collection goes through the waiting pins twice.
+/// A collection goes through the waiting pins at least twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
     /// Uploads go on meanwhile, so this pass may take a second for each incomplete pin.
@@ -65,6 +65,10 @@ impl PinFailures {
 
     pub(super) fn is_at_risk(&self, cid: &Cid) -> bool {
         self.at_risk.contains_key(cid)
+    }
+
+    pub(super) fn count_at_risk(&self) -> usize {
+        self.at_risk.len()
     }
 
     /// The error for a pin at risk of which no other board has verified a copy.

@@ -151,7 +151,7 @@ fn a_denylist_blocks_neither_a_collection_nor_an_unpin() {
 }
 
 /// Moves Kubo's database of pins, which must be empty, to a full disk.
-fn fill_pin_disk(kubo: &mut KuboDaemon, at: &Path) -> Option<SmallDisk> {
+pub fn fill_pin_disk(kubo: &mut KuboDaemon, at: &Path) -> Option<SmallDisk> {
     let (disk, pins) = (SmallDisk::mount(at, 4)?, kubo.folder().join("datastore"));
     kubo.kill();
     std::fs::remove_dir_all(&pins).expect("removed");
@@ -161,14 +161,19 @@ fn fill_pin_disk(kubo: &mut KuboDaemon, at: &Path) -> Option<SmallDisk> {
     Some(disk)
 }
 
+/// On a full disk, Kubo's journal has room for some pins in its last page.
+pub fn pin_until_refused(kubo: &KuboDaemon) {
+    let filler = |number: u32| kubo.add(number.to_string().as_bytes(), &["--pin=false"]);
+    assert!((0..100).any(|number| !kubo.output(&["pin", "add", &filler(number)]).status.success()));
+}
+
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_full_kubo_collects_what_another_board_has_verified() {
     let Some(mut fold) = impatient(2) else { return };
     let Some(_disk) = fill_pin_disk(&mut fold.kubos[0], &fold.cluster.path("small")) else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let filler = |number| put_block(&fold, &format!("filler {number}"), &[]);
-    assert!((0..100).any(|number| !kubo.output(&["pin", "add", &filler(number)]).status.success()));
+    pin_until_refused(kubo);
     let cid = fold.kubos[1].add(b"on both boards", &["--pin=false"]);
     assert_eq!(kubo.add(b"on both boards", &["--pin=false"]), cid);
     board.does(&["pin", "add", "--no-status", &cid]);
@@ -208,9 +213,13 @@ fn nothing_that_was_put_is_collected_if_kubo_has_no_room_for_pins() {
     fold.kubos[0].kill();
 }
 
-fn is_pinning_for_collection(kubo: &KuboDaemon) -> bool {
+fn has_been_called(kubo: &KuboDaemon, words: &[&str]) -> bool {
     let calls = kubo.ok(&["diag", "cmds", "--verbose"]);
-    calls.lines().any(|call| call.contains("pin/add") && call.contains("offline=true"))
+    calls.lines().any(|call| words.iter().all(|word| call.contains(word)))
+}
+
+fn is_pinning_for_collection(kubo: &KuboDaemon, cid: &str) -> bool {
+    has_been_called(kubo, &["pin/add", "offline=true", cid])
 }
 
 fn start_collection(board: &Peer) -> Child {
@@ -228,7 +237,10 @@ fn patient() -> Option<NodeCluster> {
 
 /// Whether a collection succeeds. It has to end in time.
 pub fn collects_in_time(board: &Peer) -> bool {
-    let mut collection = start_collection(board);
+    succeeds_in_time(start_collection(board))
+}
+
+fn succeeds_in_time(mut collection: Child) -> bool {
     becomes(true, || collection.try_wait().expect("a child").is_some());
     collection.wait().expect("ended").success()
 }
@@ -236,16 +248,16 @@ pub fn collects_in_time(board: &Peer) -> bool {
 /// A pin of one block that Kubo has, but cannot finish reading, as on a slow disk.
 struct SlowPin {
     cid: String,
+    child: String,
     block: PathBuf,
     pipe: File,
+    text: &'static str,
 }
 
 impl SlowPin {
-    const TEXT: &str = "on a slow disk";
-
-    fn start(board: &Peer, kubo: &KuboDaemon) -> SlowPin {
-        let child = kubo.add(Self::TEXT.as_bytes(), &["--pin=false", "--raw-leaves"]);
-        let block = block_file(kubo, Self::TEXT.as_bytes());
+    fn start(board: &Peer, kubo: &KuboDaemon, text: &'static str) -> SlowPin {
+        let child = kubo.add(text.as_bytes(), &["--pin=false", "--raw-leaves"]);
+        let block = block_file(kubo, text.as_bytes());
         let links = kubo.folder().join("links");
         std::fs::write(&links, json!([{ "/": child }]).to_string()).expect("written");
         let cid = kubo.ok(&["dag", "put", links.to_str().expect("UTF-8")]);
@@ -253,12 +265,12 @@ impl SlowPin {
         rustix::fs::mkfifoat(rustix::fs::CWD, &block, rustix::fs::Mode::RWXU).expect("a pipe");
         let pipe = File::options().read(true).write(true).open(&block).expect("opened");
         board.does(&["pin", "add", "--no-status", &cid]);
-        SlowPin { cid, block, pipe }
+        SlowPin { cid, child, block, pipe, text }
     }
 
     fn finish(self) -> String {
         let whole = self.block.with_extension("whole");
-        std::fs::write(&whole, Self::TEXT)
+        std::fs::write(&whole, self.text)
             .and_then(|()| std::fs::rename(&whole, &self.block))
             .expect("replaced");
         drop(self.pipe);
@@ -271,9 +283,9 @@ impl SlowPin {
 fn uploads_go_on_while_a_collection_waits_for_a_slow_pin() {
     let Some(fold) = patient() else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let _slow = SlowPin::start(board, kubo);
+    let slow = SlowPin::start(board, kubo, "on a slow disk");
     let mut collection = start_collection(board);
-    becomes(true, || is_pinning_for_collection(kubo));
+    becomes(true, || is_pinning_for_collection(kubo, &slow.cid));
     board.put("meanwhile", "an upload");
     collection.kill().and_then(|()| collection.wait()).expect("ended");
 }
@@ -293,12 +305,15 @@ fn a_collection_does_not_wait_for_an_incomplete_folder() {
 
 #[test]
 #[ignore = "slow: waits for timeouts"]
-fn a_collection_does_not_wait_for_a_partly_dead_update() {
+fn a_collection_does_not_wait_for_partly_dead_updates() {
     let Some(fold) = patient() else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let (old, new) = (put_block(&fold, "old", &[]), put_links(&fold, &[&cid_of(1)]));
-    kubo.ok(&["pin", "add", "--recursive=false", &new]);
-    board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {new}"));
+    for number in 1..=6 {
+        let (old, new) =
+            (put_block(&fold, &format!("old {number}"), &[]), put_links(&fold, &[&cid_of(number)]));
+        kubo.ok(&["pin", "add", "--recursive=false", &new]);
+        board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {new}"));
+    }
     becomes(true, || kubo.ok(&["diag", "cmds"]).contains("pin/update"));
     assert!(collects_in_time(board));
 }
@@ -308,10 +323,10 @@ fn a_collection_does_not_wait_for_a_partly_dead_update() {
 fn a_collection_waits_for_an_upload_that_began_after_it() {
     let Some(fold) = Proxied::of(1) else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let slow = SlowPin::start(board, kubo);
+    let slow = SlowPin::start(board, kubo, "on a slow disk");
     std::thread::scope(|scope| {
         let collection = scope.spawn(|| board.does(&["ipfs", "gc"]));
-        becomes(true, || is_pinning_for_collection(kubo));
+        becomes(true, || is_pinning_for_collection(kubo, &slow.cid));
         let mut upload =
             ipfs(board, &["add", "-Q"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         upload.stdin.as_ref().unwrap().write_all(&vec![7; 1 << 20]).unwrap();
@@ -353,8 +368,7 @@ fn a_board_that_is_no_holder_keeps_a_put_that_the_holder_cannot_pin() {
     let Some(_disk) = fill_pin_disk(&mut fold.kubos[1], &fold.cluster.path("small")) else { return };
     let (board, holder, file) = (fold.peer(0), fold.peer(1), fold.cluster.path("links"));
     let full = &fold.kubos[1];
-    let filler = |number: u32| full.add(number.to_string().as_bytes(), &["--pin=false"]);
-    assert!((0..100).any(|number| !full.output(&["pin", "add", &filler(number)]).status.success()));
+    pin_until_refused(full);
     std::fs::write(&file, json!([{ "/": cid_of(1) }]).to_string()).unwrap();
     let root = fold.kubos[0].ok(&["dag", "put", file.to_str().unwrap()]);
     // A pin that is there already keeps its holders.
@@ -396,9 +410,9 @@ fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
 fn a_second_collection_does_not_run_beside_the_first() {
     let Some(fold) = patient() else { return };
     let board = fold.peer(0);
-    let _slow = SlowPin::start(board, &fold.kubos[0]);
+    let slow = SlowPin::start(board, &fold.kubos[0], "on a slow disk");
     let mut first = start_collection(board);
-    becomes(true, || is_pinning_for_collection(&fold.kubos[0]));
+    becomes(true, || is_pinning_for_collection(&fold.kubos[0], &slow.cid));
     first.kill().and_then(|()| first.wait()).expect("ended");
     board.refuses(&["ipfs", "gc"], "collecting garbage already");
 }
@@ -413,8 +427,7 @@ fn a_full_kubo_collects_the_root_of_a_failed_fetch_but_not_that_of_a_put() {
     };
     let Some(_disk) = fill_pin_disk(&mut fold.kubos[0], &fold.cluster.path("small")) else { return };
     let (board, full, file) = (fold.peer(0), &fold.kubos[0], fold.cluster.path("links"));
-    let filler = |number: u32| full.add(number.to_string().as_bytes(), &["--pin=false"]);
-    assert!((0..100).any(|number| !full.output(&["pin", "add", &filler(number)]).status.success()));
+    pin_until_refused(full);
     for (is_put, dead) in [(false, cid_of(1)), (true, cid_of(2))] {
         std::fs::write(&file, json!([{ "/": dead }]).to_string()).unwrap();
         let root = full.ok(&["dag", "put", file.to_str().unwrap()]);
@@ -432,4 +445,50 @@ fn a_full_kubo_collects_the_root_of_a_failed_fetch_but_not_that_of_a_put() {
         assert_eq!(full.output(&["--offline", "block", "stat", &root]).status.success(), is_put);
     }
     fold.kubos[0].kill();
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_lets_a_slow_fetch_finish_while_uploads_go_on() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let texts = ["first part", "second part", "third part", "fourth part"];
+    let parts = texts.map(|text| kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]));
+    let root = put_links(&fold, &parts.each_ref().map(String::as_str));
+    board.does(&["pin", "add", "--no-status", &root]);
+    std::thread::scope(|scope| {
+        let collection = scope.spawn(|| board.does(&["ipfs", "gc", "--local"]));
+        for text in texts {
+            // The pace of the source.
+            std::thread::sleep(std::time::Duration::from_secs(7));
+            board.put(&text.replace(' ', "-"), "an upload");
+            put_block(&fold, text, &[]);
+        }
+        collection.join().unwrap();
+    });
+    assert!(kubo.has_pinned(&root, "recursive"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_board_that_becomes_a_holder_during_a_collection_keeps_its_part() {
+    let Some(fold) = NodeCluster::of(2, Node::Kubo, |_, config| {
+        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
+    }) else {
+        return;
+    };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let root = put_links(&fold, &[&cid_of(1)]);
+    board.json("POST", &format!("/pins/{root}?replication=1&user-allocations={}", fold.peer(1).id()));
+    let first = SlowPin::start(board, kubo, "holds up the first pass");
+    let collection = start_collection(board);
+    becomes(true, || is_pinning_for_collection(kubo, &first.cid));
+    let last = SlowPin::start(board, kubo, "holds up the last pass");
+    first.finish();
+    becomes(true, || has_been_called(kubo, &["block/get", &last.child]));
+    board.json("POST", &format!("/pins/{root}?replication=-1"));
+    last.finish();
+    assert!(succeeds_in_time(collection));
+    // The block itself proves nothing, since it could have come back from the other board.
+    assert!(kubo.has_pinned(&root, "direct"));
 }

@@ -1,6 +1,7 @@
 //! Composite clusters, in which the upper cluster uses the proxies of the lower ones as its IPFS daemons.
 //! Covers two and three levels, with embedded nodes or a real Kubo at the bottom.
 
+use crate::faults::kubo_collections::{collects_in_time, fill_pin_disk, pin_until_refused};
 use crate::support;
 
 use serde_json::Value;
@@ -380,6 +381,24 @@ fn a_collection_on_two_levels_above_kubo_does_not_wait_for_dead_pins() {
     let links = file(&upper, "links", format!(r#"[{{"/":"{}"}}]"#, cid_of(1)).as_bytes());
     let partly_dead = kubo.ok(&["dag", "put", &links]);
     board.runs(&format!("pin add --no-status {partly_dead}; pin add --no-status {}", cid_of(2)));
-    assert!(crate::faults::kubo_collections::collects_in_time(board));
+    assert!(collects_in_time(board));
     assert!(kubo.has_pinned(&partly_dead, "direct"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_put_above_a_full_kubo_is_not_collected() {
+    let Some(mut lower) =
+        Proxied::with(1, |_, config| config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "2s".into())
+    else {
+        return;
+    };
+    let Some(_disk) = fill_pin_disk(&mut lower.kubos[0], &lower.cluster.path("small")) else { return };
+    pin_until_refused(&lower.kubos[0]);
+    let upper = impatient_above(lower.peer(0));
+    let links = file(&upper, "links", format!(r#"[{{"/":"{}"}}]"#, cid_of(1)).as_bytes());
+    let root = ipfs_ok(&upper.peers[0], &["dag", "put", "--pin", &links]);
+    upper.peers[0].refuses(&["ipfs", "gc"], "cannot write its pin");
+    lower.kubos[0].ok(&["--offline", "block", "stat", root.trim()]);
+    lower.kubos[0].kill();
 }
