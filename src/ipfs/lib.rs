@@ -273,8 +273,8 @@ pub trait Ipfs: Send + Sync + 'static {
     ) -> Result<LocalPinOutcome> {
         Ok(LocalPinOutcome::Refused)
     }
-    /// Whether the node asks the network for blocks, but neither gets one nor asks for another within `period`. Only a node
-    /// that reports no progress for some pins needs this.
+    /// Whether the node asks the network for blocks, but gets none within `period`. It answers as soon as one arrives. Only a
+    /// node that reports no progress for some pins needs this.
     async fn is_fetching_in_vain(&self, _period: Duration) -> Result<bool> {
         Ok(false)
     }

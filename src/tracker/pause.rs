@@ -5,13 +5,11 @@
 
 use super::progress::LastProgress;
 use super::queue::{Job, Op};
-use super::runner::{Inner, Tracker};
-use cid::Cid;
+use super::runner::{Inner, Tracker, FIRST_BLOCK_WAIT};
 use pinfold_base::runtime;
 use pinfold_ipfs::StoredDag;
-use pinfold_state::PinMode;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a slow source may take for one block.
@@ -38,34 +36,37 @@ impl Tracker {
     /// Waits until each pin that is running now has ended or gets no more blocks. The collection would wait for it anyway,
     /// but with uploads refused, and with less patience.
     pub async fn wait_for_fetches(&self) {
-        let running = self.inner.progress_table.running();
-        let waits = running.iter().map(|(key, progress)| {
-            let ended = async {
-                while progress.strong_count() > 0 {
-                    runtime::sleep(POLL_INTERVAL).await;
-                }
-            };
-            smol::future::or(ended, self.inner.wait_for_stall(key, progress))
-        });
-        futures::future::join_all(waits).await;
-    }
-}
-
-impl Inner {
-    async fn wait_for_stall(&self, key: &[u8], progress: &Weak<LastProgress>) {
-        let Ok(cid) = Cid::try_from(key) else { return };
-        let has_root = self.ipfs.inspect_dag(&cid, PinMode::Direct).await == Ok(StoredDag::MayBeWhole);
-        while let Some((blocks, age)) = progress.upgrade().map(|last| (last.blocks(), last.age(self.now()))) {
-            let has_stalled = match blocks {
-                // Kubo reports no progress for an update.
-                0 => !has_root || self.ipfs.is_fetching_in_vain(SLOW_BLOCK).await != Ok(false),
-                _ => age >= SLOW_BLOCK,
-            };
-            if has_stalled {
+        let mut running = self.inner.progress_table.running();
+        loop {
+            running.retain(|attempt| {
+                attempt.upgrade().is_some_and(|moved| is_fetching(&moved, self.inner.now()))
+            });
+            if running.is_empty() {
                 return;
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+fn is_fetching(moved: &LastProgress, now: u64) -> bool {
+    let patience = if moved.blocks() == 0 { FIRST_BLOCK_WAIT } else { SLOW_BLOCK };
+    moved.is_update_stalled().map_or(moved.age(now) < patience, |is_stalled| !is_stalled)
+}
+
+impl Inner {
+    /// Keeps [`LastProgress::is_update_stalled`] current, so that a collection need not wait to find out. Never returns.
+    pub(super) async fn watch_update(&self, is_update: bool, moved: &LastProgress) {
+        if is_update && self.ipfs.embedded().is_none() && !self.ipfs.is_cluster() {
+            moved.note_update(false);
+            while moved.is_update_stalled().is_some() {
+                if moved.is_update_stalled() == Some(false) {
+                    runtime::sleep(FIRST_BLOCK_WAIT).await;
+                }
+                moved.note_update(self.ipfs.is_fetching_in_vain(SLOW_BLOCK).await == Ok(true));
+            }
+        }
+        std::future::pending().await
     }
 
     pub(super) fn is_paused(&self) -> bool {
@@ -74,15 +75,12 @@ impl Inner {
 
     /// Whether a pin without progress is waiting for a block. Otherwise the collection would delete content that is whole, but
     /// on a slow disk, or the blocks of an update, for which Kubo never reports progress.
-    pub(super) async fn waits_in_vain(&self, job: &Job, has_reported_progress: bool) -> bool {
+    pub(super) async fn waits_in_vain(&self, job: &Job, moved: &LastProgress) -> bool {
         let Ok(Some(pin)) = self.pin(&job.key) else { return false };
         let Ok(StoredDag::Incomplete(missing)) = self.ipfs.inspect_dag(&pin.cid, pin.mode).await else {
             return false;
         };
-        missing == pin.cid
-            || has_reported_progress
-            || job.attempt > 1
-            || self.ipfs.is_fetching_in_vain(SLOW_BLOCK).await == Ok(true)
+        missing == pin.cid || moved.is_update_stalled().unwrap_or(moved.blocks() > 0 || job.attempt > 1)
     }
 
     /// Replaces a running pin with a queued one. The attempt does not count.

@@ -18,11 +18,13 @@ use std::time::Duration;
 pub(super) struct LastProgress {
     blocks: AtomicU64,
     at: AtomicU64,
+    /// For an update beside Kubo, which reports no blocks: whether it waits in vain.
+    update_stalled: Mutex<Option<bool>>,
 }
 
 impl LastProgress {
     pub(super) fn new(now: u64) -> Self {
-        LastProgress { blocks: AtomicU64::new(0), at: AtomicU64::new(now) }
+        LastProgress { blocks: AtomicU64::new(0), at: AtomicU64::new(now), update_stalled: Mutex::new(None) }
     }
 
     pub(super) fn to(&self, blocks: u64, now: u64) {
@@ -33,6 +35,15 @@ impl LastProgress {
 
     pub(super) fn blocks(&self) -> u64 {
         self.blocks.load(Relaxed)
+    }
+
+    pub(super) fn note_update(&self, is_stalled: bool) {
+        *self.update_stalled.lock() = Some(is_stalled);
+    }
+
+    /// `None` for other pins, and once an update has gone on as a full pin.
+    pub(super) fn is_update_stalled(&self) -> Option<bool> {
+        self.update_stalled.lock().filter(|_| self.blocks() == 0)
     }
 
     /// The time since the last new block, or since the pin began.
@@ -63,8 +74,8 @@ impl ProgressTable {
     }
 
     /// The attempts that are running now. Each one's progress is gone when it has ended.
-    pub(super) fn running(&self) -> Vec<(Key, Weak<LastProgress>)> {
-        self.0.lock().iter().map(|(key, progress)| (key.clone(), Arc::downgrade(progress))).collect()
+    pub(super) fn running(&self) -> Vec<Weak<LastProgress>> {
+        self.0.lock().values().map(Arc::downgrade).collect()
     }
 }
 

@@ -56,7 +56,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// A pin without its first block after this long is parked if others wait. Nearby peers will have answered by
 /// then.
-const FIRST_BLOCK_WAIT: Duration = Duration::from_secs(1);
+pub(super) const FIRST_BLOCK_WAIT: Duration = Duration::from_secs(1);
 /// The same limit for a pin that has received blocks and then stalls.
 const STALL_AFTER: Duration = Duration::from_secs(5);
 /// Interval between progress checks of a running pin.
@@ -854,6 +854,7 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     let updated_from = pin.pin_update.filter(|_| former.is_none_or(|record| record.is_held()));
     // The nodes of the other members are not named: the cluster keeps all IPFS nodes connected.
     let (update_from, providers) = (pruned_from.or(updated_from), pin.origins);
+    let is_update = update_from.is_some() && !record.is_damaged();
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
     let moved = Arc::new(LastProgress::new(inner.now()));
     let _running = inner.progress_table.begin(&job.key, &moved);
@@ -873,7 +874,7 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
         })
     };
     let watched = smol::future::or(work, async {
-        yield_to_others(inner, job, &moved).await;
+        smol::future::or(yield_to_others(inner, job, &moved), inner.watch_update(is_update, &moved)).await;
         None
     });
     match watched.await {
@@ -895,7 +896,7 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
         runtime::sleep(delay).await;
         delay = STALL_POLL_INTERVAL;
         let blocks_collection = || inner.is_paused() && time_to_stall(moved, inner.now()).is_zero();
-        if blocks_collection() && inner.waits_in_vain(job, moved.blocks() > 0).await && blocks_collection() {
+        if blocks_collection() && inner.waits_in_vain(job, moved).await && blocks_collection() {
             inner.postpone(job);
         }
         let now = inner.now();

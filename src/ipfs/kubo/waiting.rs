@@ -69,22 +69,18 @@ impl Kubo {
 
     /// See [`crate::Ipfs::is_fetching_in_vain`].
     pub(super) async fn gets_no_wanted_block(&self, period: Duration) -> Result<bool> {
-        let before = self.wantlist().await?;
-        if before.is_empty() {
-            return Ok(false);
-        }
-        runtime::sleep(period).await;
-        let after = self.wantlist().await?;
-        if !after.is_subset(&before) {
-            return Ok(false);
-        }
-        // The blocks of a cancelled pin leave the list too.
-        for cid in before.difference(&after) {
-            if self.read_stored_blocks(cid, PinMode::Direct).await? != StoredDag::Incomplete(*cid) {
-                return Ok(false);
+        let (mut wanted, began) = (self.wantlist().await?, Instant::now());
+        while !wanted.is_empty() && began.elapsed() < period {
+            runtime::sleep(SUSPECT_AFTER).await;
+            let before = std::mem::replace(&mut wanted, self.wantlist().await?);
+            // The blocks of a cancelled pin leave the list too.
+            for cid in before.difference(&wanted) {
+                if self.read_stored_blocks(cid, PinMode::Direct).await? != StoredDag::Incomplete(*cid) {
+                    return Ok(false);
+                }
             }
         }
-        Ok(true)
+        Ok(!wanted.is_empty())
     }
 
     async fn wantlist(&self) -> Result<HashSet<Cid>> {

@@ -26,7 +26,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// How long a collection waits for the node to finish pending unpins, and for Kubo to finish new pins.
+/// How long a collection waits for the node to finish pending unpins, and for Kubo to begin new pins.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a collection waits for one that is running, or for an upload that began after it.
@@ -186,7 +186,7 @@ impl PinService {
         // These steps can take hours, so they neither precede a certain refusal nor hold up uploads.
         drop(take_turn()?);
         self.check_links().await?;
-        self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
+        self.wait_until_none("unpin_queued,unpinning,pin_queued").await?;
         let mut failures = PinFailures::default();
         self.pin_what_is_here(Pass::First, &mut failures).await?;
         self.local.tracker().wait_for_fetches().await;

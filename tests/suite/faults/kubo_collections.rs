@@ -385,7 +385,7 @@ fn a_board_that_is_no_holder_keeps_a_put_that_the_holder_cannot_pin() {
 fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
     let Some(fold) = patient() else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let texts = b"abcdefghijklmn".map(|letter| char::from(letter).to_string().repeat(10));
+    let texts = b"abcdefghijklmnopqr".map(|letter| char::from(letter).to_string().repeat(10));
     let parts = texts.each_ref().map(|text| kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]));
     let (old, new) = (put_block(&fold, "old", &[]), put_links(&fold, &parts.each_ref().map(String::as_str)));
     kubo.ok(&["pin", "add", "--recursive=false", &new]);
@@ -394,7 +394,6 @@ fn a_collection_lets_an_update_finish_while_its_blocks_arrive() {
     board.wait_status(&new, "pinning", 1);
     std::thread::scope(|scope| {
         let collection = scope.spawn(|| board.does(&["ipfs", "gc", "--local"]));
-        becomes(true, || kubo.ok(&["diag", "cmds"]).contains("repo/gc"));
         for text in texts[1..6].iter().rev().chain(&texts[6..]) {
             // The source is slow, and sends the first missing block late.
             std::thread::sleep(std::time::Duration::from_millis(1_500));
