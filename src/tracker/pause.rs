@@ -6,6 +6,8 @@
 use super::progress::LastProgress;
 use super::queue::{Job, Op};
 use super::runner::{Inner, Tracker, FIRST_BLOCK_WAIT};
+use cid::Cid;
+use pinfold_base::error::Kind;
 use pinfold_base::runtime;
 use pinfold_ipfs::StoredDag;
 use std::sync::atomic::Ordering::SeqCst;
@@ -56,14 +58,18 @@ fn is_fetching(moved: &LastProgress, now: u64) -> bool {
 
 impl Inner {
     /// Keeps [`LastProgress::is_update_stalled`] current, so that a collection need not wait to find out. Never returns.
-    pub(super) async fn watch_update(&self, is_update: bool, moved: &LastProgress) {
-        if is_update && self.ipfs.embedded().is_none() && !self.ipfs.is_cluster() {
+    pub(super) async fn watch_update(&self, update: Option<Cid>, moved: &LastProgress) {
+        if let Some(root) = update.filter(|_| self.ipfs.embedded().is_none()) {
             moved.note_update(false);
             while moved.is_update_stalled().is_some() {
-                if moved.is_update_stalled() == Some(false) {
-                    runtime::sleep(FIRST_BLOCK_WAIT).await;
-                }
-                moved.note_update(self.ipfs.is_fetching_in_vain(SLOW_BLOCK).await == Ok(true));
+                runtime::sleep(FIRST_BLOCK_WAIT).await;
+                // Without the root, the blocks that arrive belong to other downloads.
+                let lacks_root = self
+                    .ipfs
+                    .get_block(&root, false)
+                    .await
+                    .is_err_and(|error| error.kind() == Kind::NotFound);
+                moved.note_update(lacks_root || self.ipfs.is_fetching_in_vain(SLOW_BLOCK).await == Ok(true));
             }
         }
         std::future::pending().await

@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(super) struct LastProgress {
     blocks: AtomicU64,
     at: AtomicU64,
-    /// For an update beside Kubo, which reports no blocks: whether it waits in vain.
+    /// For an update in an external daemon, which reports no blocks: whether it waits in vain.
     update_stalled: Mutex<Option<bool>>,
 }
 

@@ -854,7 +854,7 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     let updated_from = pin.pin_update.filter(|_| former.is_none_or(|record| record.is_held()));
     // The nodes of the other members are not named: the cluster keeps all IPFS nodes connected.
     let (update_from, providers) = (pruned_from.or(updated_from), pin.origins);
-    let is_update = update_from.is_some() && !record.is_damaged();
+    let update = (update_from.is_some() && !record.is_damaged()).then_some(pin.cid);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
     let moved = Arc::new(LastProgress::new(inner.now()));
     let _running = inner.progress_table.begin(&job.key, &moved);
@@ -874,7 +874,7 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
         })
     };
     let watched = smol::future::or(work, async {
-        smol::future::or(yield_to_others(inner, job, &moved), inner.watch_update(is_update, &moved)).await;
+        smol::future::or(yield_to_others(inner, job, &moved), inner.watch_update(update, &moved)).await;
         None
     });
     match watched.await {

@@ -491,3 +491,25 @@ fn a_board_that_becomes_a_holder_during_a_collection_keeps_its_part() {
     // The block itself proves nothing, since it could have come back from the other board.
     assert!(kubo.has_pinned(&root, "direct"));
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn other_downloads_do_not_make_a_collection_wait_for_an_update_to_a_dead_cid() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo, old) = (fold.peer(0), &fold.kubos[0], put_block(&fold, "old", &[]));
+    board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {}", cid_of(1)));
+    let (mut collection, mut downloads) = (start_collection(board), 0);
+    becomes(true, || {
+        downloads += 1;
+        let text = format!("download {downloads}");
+        let cid = kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]);
+        std::thread::scope(|scope| {
+            scope.spawn(|| kubo.ok(&["block", "get", &cid]));
+            // A source that takes longer than the time between two looks at the wantlist.
+            std::thread::sleep(std::time::Duration::from_secs(2));
+            put_block(&fold, &text, &[]);
+        });
+        collection.try_wait().expect("a child").is_some()
+    });
+    assert!(succeeds_in_time(collection));
+}

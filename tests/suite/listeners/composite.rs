@@ -402,3 +402,29 @@ fn a_put_above_a_full_kubo_is_not_collected() {
     lower.kubos[0].ok(&["--offline", "block", "stat", root.trim()]);
     lower.kubos[0].kill();
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn uploads_go_on_while_a_collection_waits_for_an_update_below() {
+    let Some(lower) = Proxied::of(1) else { return };
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(lower.peer(0))]));
+    let (board, kubo) = (&upper.peers[0], &lower.kubos[0]);
+    let texts = ["first", "second", "third", "fourth"];
+    let link =
+        |text: &str| serde_json::json!({ "/": kubo.add(text.as_bytes(), &["--only-hash", "--raw-leaves"]) });
+    let links = file(&upper, "links", Value::from_iter(texts.map(link)).to_string().as_bytes());
+    let (old, new) = (kubo.add(b"old", &["--pin=false"]), kubo.ok(&["dag", "put", &links]));
+    board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {new}"));
+    lower.peer(0).wait_status(&new, "pinning", 1);
+    std::thread::scope(|scope| {
+        let collection = scope.spawn(|| board.does(&["ipfs", "gc"]));
+        for text in texts {
+            // The pace of the source.
+            std::thread::sleep(Duration::from_secs(4));
+            board.put(text, "an upload");
+            kubo.ok(&["block", "put", &file(&upper, "part", text.as_bytes())]);
+        }
+        collection.join().unwrap();
+    });
+    assert!(kubo.has_pinned(&new, "recursive"));
+}
