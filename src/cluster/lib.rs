@@ -83,7 +83,7 @@ pub use pinfold_peer::pins::hold::CollectionHold;
 pub use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 pub use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
 pub use pinfold_peer::pins::unfetched::{PinPast, UnfetchedReason};
-pub use pinfold_peer::pins::{UnfetchedRemoval, NOT_PINNED};
+pub use pinfold_peer::pins::{UnfetchedRemoval, UploadGuard, NOT_PINNED};
 pub use pinfold_raft::journal::ExpiredPins;
 
 pub use peer_view::PeerView;

@@ -38,6 +38,7 @@ pub use copy_dag::copy_dag;
 pub use damage::{Damage, DamageSender};
 pub use embedded::blocks::Durability;
 pub use embedded::{Lease, PendingWrite};
+pub use kubo::UploadHolds;
 pub use upload::UploadWriter;
 pub use wanted::{FilePage, NotYetKnown, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 
@@ -201,6 +202,8 @@ pub enum OnMissingBlock {
     Wait,
     /// Ends as with a timeout after about a second without progress, if a block is certainly missing.
     GiveUp,
+    /// Like `GiveUp`, but with a lower cluster it ends as soon as that has recorded the pin.
+    LeaveToCluster,
 }
 
 /// How [`Ipfs::pin_if_here`] has ended.
@@ -262,6 +265,11 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Whether the node is known to be the proxy of a lower cluster.
     fn is_cluster(&self) -> bool {
         false
+    }
+    /// Lets a lower cluster collect the unpinned blocks of earlier puts, on the boards whose holds still have these tokens.
+    /// Returns the holds that stay.
+    async fn release_upload_holds(&self, _tokens: &[u64]) -> Result<UploadHolds> {
+        Ok(UploadHolds::default())
     }
     /// Pins content only if it is fully stored, fetching nothing. Nodes that
     /// implement [`Ipfs::set_wanted_content`] do not need this.

@@ -61,15 +61,22 @@ impl Inner {
     pub(super) async fn watch_update(&self, update: Option<Cid>, moved: &LastProgress) {
         if let Some(root) = update.filter(|_| self.ipfs.embedded().is_none()) {
             moved.note_update(false);
-            while moved.is_update_stalled().is_some() {
+            // Without the root, the blocks that arrive belong to other downloads.
+            loop {
                 runtime::sleep(FIRST_BLOCK_WAIT).await;
-                // Without the root, the blocks that arrive belong to other downloads.
                 let lacks_root = self
                     .ipfs
                     .get_block(&root, false)
                     .await
                     .is_err_and(|error| error.kind() == Kind::NotFound);
-                moved.note_update(lacks_root || self.ipfs.is_fetching_in_vain(SLOW_BLOCK).await == Ok(true));
+                moved.note_update(lacks_root);
+                if !lacks_root {
+                    break;
+                }
+            }
+            while moved.is_update_stalled().is_some() {
+                moved.note_update(self.ipfs.is_fetching_in_vain(SLOW_BLOCK).await == Ok(true));
+                runtime::sleep(FIRST_BLOCK_WAIT).await;
             }
         }
         std::future::pending().await

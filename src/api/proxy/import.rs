@@ -17,16 +17,17 @@ use crate::rest::add::WarningHeaders;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, Stream, StreamExt};
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{HeaderValue, CONTENT_TYPE};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{PinMode, Shortfall};
+use pinfold_cluster::UploadGuard;
 use pinfold_files::PinView;
 use pinfold_ipfs::car;
+use pinfold_ipfs::kubo::HOLD;
 use pinfold_ipfs::unixfs::hash;
 use serde_json::Value;
-use smol::lock::RwLockReadGuardArc;
 use std::sync::Arc;
 
 /// How many chunks of the upload the daemon may be ahead of the header parser.
@@ -42,6 +43,7 @@ impl Proxy {
         let pins = self.files(&call).pins()?;
         let gc_guard = pins.hold_collections()?;
         let ProxyCall { mut parts, body, .. } = call;
+        parts.headers.insert(HOLD, HeaderValue::from_static("1"));
         parts.uri = with_option(&parts.uri, "pin-roots", "false")?;
         // We parse the daemon's output, so it must be JSON.
         parts.uri = with_option(&parts.uri, "encoding", "json")?;
@@ -93,7 +95,7 @@ struct DagImport {
     pins: PinView,
     warnings: WarningHeaders,
     /// Holds off garbage collection until the roots are pinned.
-    _gc_guard: RwLockReadGuardArc<()>,
+    _gc_guard: UploadGuard,
 }
 
 impl DagImport {

@@ -9,7 +9,7 @@
 //! | `pins`, `listing` | `pin/add`, `pin/rm`, `pin/update`; `pin/ls` |
 //! | `indirect` | which pinned folder contains something |
 //! | `add` | `add` |
-//! | `repo` | `repo/stat`, `repo/gc` |
+//! | `repo` | `repo/stat`, `repo/gc`, `repo/release` |
 //! | `put` | `block/put`, `dag/put` with `pin=true` |
 //! | `import` | `dag/import` into a daemon |
 //! | `transfers` | the memory and the rights of uploads and downloads |
@@ -61,7 +61,7 @@ use pinfold_cluster::Cluster;
 use pinfold_config::{reach, HttpListener, IpfsProxyConfig, IpfsSection};
 use pinfold_files::Files;
 use pinfold_ipfs::kubo::dial::Dialer;
-use pinfold_ipfs::kubo::COMPOSITE;
+use pinfold_ipfs::kubo::{COMPOSITE, HOLD};
 use std::sync::Arc;
 
 /// The `Server` header of responses to intercepted requests.
@@ -135,6 +135,7 @@ enum InterceptedCall {
     Add,
     RepoStat,
     RepoGc,
+    RepoRelease,
     BlockPut,
     DagPut,
     DagImport,
@@ -155,6 +156,7 @@ fn verb(method: &Method, path: &str) -> Option<(InterceptedCall, Option<String>)
         ["add"] => return Some((InterceptedCall::Add, None)),
         ["repo", "stat"] => return Some((InterceptedCall::RepoStat, None)),
         ["repo", "gc"] => return Some((InterceptedCall::RepoGc, None)),
+        ["repo", "release"] => return Some((InterceptedCall::RepoRelease, None)),
         ["block", "put"] => return Some((InterceptedCall::BlockPut, None)),
         ["dag", "put"] => return Some((InterceptedCall::DagPut, None)),
         ["dag", "import"] => return Some((InterceptedCall::DagImport, None)),
@@ -229,7 +231,9 @@ impl Proxy {
         let verb = verb(request.method(), request.uri().path());
         // The embedded node pins what it imports in the cluster itself.
         let own = |verb: &InterceptedCall| {
-            *verb == InterceptedCall::DagImport && matches!(self.origin, ProxyBackend::Embedded(_))
+            *verb == InterceptedCall::DagImport
+                && matches!(self.origin, ProxyBackend::Embedded(_))
+                && !request.headers().contains_key(HOLD)
         };
         let Some((verb, argument)) = verb.filter(|(verb, _)| !own(verb)) else {
             let connects = request.uri().path().starts_with("/api/v0/swarm/connect");
@@ -285,6 +289,11 @@ impl Proxy {
         if matches!(verb, InterceptedCall::PinAdd | InterceptedCall::PinRm) {
             call.take_piped().await?;
         }
+        let is_put =
+            matches!(verb, InterceptedCall::BlockPut | InterceptedCall::DagPut | InterceptedCall::DagImport);
+        if is_put && call.parts.headers.contains_key(HOLD) {
+            self.files(&call).pins()?.renew_upload_hold().await?;
+        }
         match verb {
             InterceptedCall::PinAdd => self.pin_add(&call).await,
             InterceptedCall::PinRm => self.pin_rm(&call).await,
@@ -293,6 +302,7 @@ impl Proxy {
             InterceptedCall::Add => self.add(call).await,
             InterceptedCall::RepoStat => self.repo_stat(&call).await,
             InterceptedCall::RepoGc => self.repo_gc(&call).await,
+            InterceptedCall::RepoRelease => self.repo_release(&call).await,
             kind @ (InterceptedCall::BlockPut | InterceptedCall::DagPut) if self.follows_put(&call)? => {
                 Box::pin(self.put(call, kind)).await
             }

@@ -18,6 +18,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content;
 use pinfold_base::types::PinMode;
 use pinfold_files::PinView;
+use pinfold_ipfs::kubo::HOLD;
 use serde_json::{json, Value};
 
 /// Longest line of the IPFS side's answer, bytes.
@@ -46,7 +47,9 @@ impl Proxy {
         let text_option = ["encoding", "enc"].into_iter().find(|name| call.query.get(name) == Some("text"));
         let is_pinned_here = call.query.flag("pin", false)?;
         let mut request = call.into_request()?;
-        request.headers_mut().insert(PINNED_ABOVE, HeaderValue::from_static("1"));
+        for name in [PINNED_ABOVE, HOLD] {
+            request.headers_mut().insert(name, HeaderValue::from_static("1"));
+        }
         *request.uri_mut() = with_option(request.uri(), "pin", "false")?;
         if let Some(name) = text_option {
             // We parse the node's output, so it must be JSON.

@@ -1,11 +1,11 @@
-//! `repo/stat` and `repo/gc`: the repositories of all peers as one.
+//! `repo/stat`, `repo/gc` and `repo/release`: the repositories of all peers as one.
 
 use super::node::REPO_VERSION;
 use super::{responses, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use futures::StreamExt;
-use pinfold_base::error::Result;
+use pinfold_base::error::{Error, Result};
 use pinfold_ipfs::RepoFacts;
 use serde::Serialize;
 
@@ -58,6 +58,17 @@ impl Proxy {
             path: facts.path,
             version,
         })
+    }
+
+    /// Not a call of Kubo: an upper cluster releases its upload holds.
+    pub(super) async fn repo_release(&self, call: &ProxyCall) -> Result<Response> {
+        let token = |text: &str| {
+            text.parse().map_err(|_| {
+                Error::invalid(format!("{text:?} is not the token of an upload hold: call repo/release without arguments to list them"))
+            })
+        };
+        let tokens = call.arguments().into_iter().map(token).collect::<Result<_>>()?;
+        responses::answer(&self.files(call).pins()?.release_upload_holds(tokens).await?)
     }
 
     pub(super) async fn repo_gc(&self, call: &ProxyCall) -> Result<Response> {

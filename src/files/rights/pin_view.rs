@@ -8,16 +8,15 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{ContentVersion, GlobalPinInfo, Shortfall};
-use pinfold_ipfs::{RepoFacts, RepoStat};
+use pinfold_ipfs::{RepoFacts, RepoStat, UploadHolds};
 use pinfold_peer::network::PinVisibility;
 use pinfold_peer::pins::health::PinHealth;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::summary::{ReplicaSummary, RequestStatus};
-use pinfold_peer::pins::{PinService, UnfetchedRemoval};
+use pinfold_peer::pins::{PinService, UnfetchedRemoval, UploadGuard};
 use pinfold_state::tree::{deleted_files, Lookup as _, RestoreLookup as _, ROOT};
 use pinfold_state::{Command, Member, Pin, PinMode, RequestId};
 use pinfold_tracker::StatusFilter;
-use smol::lock::RwLockReadGuardArc;
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
@@ -344,8 +343,17 @@ impl PinView {
     }
 
     /// Keeps garbage collections from starting until it is dropped.
-    pub fn hold_collections(&self) -> Result<RwLockReadGuardArc<()>> {
-        self.changing()?.hold_collections()
+    pub fn hold_collections(&self) -> Result<UploadGuard> {
+        self.changing()?.uploads.hold_collections()
+    }
+
+    /// Protects the blocks that the caller is about to store for an upper cluster.
+    pub async fn renew_upload_hold(&self) -> Result<()> {
+        self.changing()?.renew_upload_hold().await
+    }
+
+    pub async fn release_upload_holds(&self, tokens: Vec<u64>) -> Result<UploadHolds> {
+        Ok(self.changing()?.release_upload_holds(tokens).await)
     }
 
     /// For each board in turn: the CIDs that it has removed, in at least one batch, and then its error if it

@@ -8,6 +8,7 @@
 
 use super::dial::{DialTarget, Dialer};
 use super::errors::{self, name_of, quote, MAX_QUOTE};
+use super::holds::HOLD;
 use super::pool::{self, ConnectionPool};
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
@@ -22,7 +23,6 @@ use pinfold_base::input::percent;
 use pinfold_base::runtime;
 use serde::de::DeserializeOwned;
 use smol::lock::{Semaphore, SemaphoreGuardArc};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -71,7 +71,8 @@ pub(super) struct Client {
     slots: Arc<Semaphore>,
     breaker: Mutex<CircuitBreaker>,
     authorization: Option<HeaderValue>,
-    is_cluster: AtomicBool,
+    /// The `Server` header of the last answer to `pin/ls`, if a cluster has sent it.
+    cluster_agent: Mutex<Option<HeaderValue>>,
 }
 
 impl Client {
@@ -84,7 +85,7 @@ impl Client {
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             breaker: Mutex::default(),
             authorization,
-            is_cluster: AtomicBool::new(false),
+            cluster_agent: Mutex::default(),
         }))
     }
 
@@ -95,7 +96,12 @@ impl Client {
 
     /// Whether the proxy of a cluster has answered the last `pin/ls`. It shows itself only in the calls that it intercepts.
     pub(super) fn is_cluster(&self) -> bool {
-        self.is_cluster.load(Ordering::Relaxed)
+        self.cluster_agent.lock().is_some()
+    }
+
+    /// Whether a reply comes from a proxy of the same release as the one that has answered the last `pin/ls`.
+    pub(super) fn is_from_pinning_cluster(&self, reply: &Reply) -> bool {
+        reply.cluster_agent() == self.cluster_agent.lock().as_ref()
     }
 
     /// Closes idle connections.
@@ -173,7 +179,7 @@ impl Client {
             Some(Ok(reply)) => {
                 self.is_up();
                 if path.starts_with("pin/ls") {
-                    self.is_cluster.store(reply.is_from_cluster(), Ordering::Relaxed);
+                    *self.cluster_agent.lock() = reply.cluster_agent().cloned();
                 }
                 Ok(reply)
             }
@@ -288,6 +294,9 @@ impl Client {
         body: Option<&(String, Bytes)>,
     ) -> Result<Request<Full<Bytes>>> {
         let mut request = self.head(target, &Method::POST, &format!("/api/v0/{path}")).header(COMPOSITE, "1");
+        if path.starts_with("block/put") {
+            request = request.header(HOLD, "1");
+        }
         let mut bytes = Bytes::new();
         if let Some((kind, body)) = body {
             request = request.header(header::CONTENT_TYPE, kind);
@@ -339,8 +348,12 @@ pub(super) struct Reply {
 impl Reply {
     /// Whether the IPFS proxy of a cluster answers, pinfold's or ipfs-cluster's.
     pub(super) fn is_from_cluster(&self) -> bool {
+        self.cluster_agent().is_some()
+    }
+
+    fn cluster_agent(&self) -> Option<&HeaderValue> {
         let mut servers = self.response.headers().get_all(header::SERVER).iter();
-        servers.any(|server| server.as_bytes().starts_with(b"ipfs-cluster/"))
+        servers.find(|server| server.as_bytes().starts_with(b"ipfs-cluster/"))
     }
 
     async fn checked(self, limit: Duration) -> Result<Reply> {

@@ -27,11 +27,13 @@
 //! | `verify` | verifying and repairing a copy |
 //! | `unpinned` | what a collection would delete |
 //! | `waiting` | pins that wait for missing blocks |
+//! | `holds` | uploads that a lower cluster must not collect yet |
 
 mod answers;
 pub mod dial;
 mod errors;
 mod free_space;
+mod holds;
 mod http;
 pub mod inventory;
 mod listing;
@@ -65,6 +67,7 @@ use bytes::Bytes;
 use cid::Cid;
 pub use errors::is_denied;
 use futures::stream::{self, BoxStream, StreamExt};
+pub use holds::{UploadHolds, HOLD};
 pub use http::COMPOSITE;
 use http::{arg, Client, JsonLines};
 use libp2p::{Multiaddr, PeerId};
@@ -492,6 +495,10 @@ impl Ipfs for Kubo {
 
     fn is_cluster(&self) -> bool {
         self.client.is_cluster()
+    }
+
+    async fn release_upload_holds(&self, tokens: &[u64]) -> Result<UploadHolds> {
+        self.release_holds(tokens).await
     }
 
     async fn inspect_dag(&self, root: &Cid, mode: PinMode) -> Result<StoredDag> {

@@ -29,13 +29,15 @@ impl Kubo {
         }
         let begun = self.begin_pin("&offline=true", cid, mode).await;
         let has_begun = begun.is_ok();
+        if has_begun && on_missing == OnMissingBlock::LeaveToCluster && self.client.is_cluster() {
+            return Ok(LocalPinOutcome::Recorded);
+        }
         let last_progress = Arc::new(Mutex::new(Instant::now()));
         let noted = last_progress.clone();
         let progress: PinProgress = Arc::new(move |_| *noted.lock() = Instant::now());
         let pinning = async { self.follow_pin(begun?, cid, false, &progress).await };
         let giving_up = async {
-            if on_missing == OnMissingBlock::GiveUp && self.stalls_incomplete(cid, mode, &last_progress).await
-            {
+            if on_missing != OnMissingBlock::Wait && self.stalls_incomplete(cid, mode, &last_progress).await {
                 return Err(Error::timeout(format!("a block of {cid} is missing")));
             }
             std::future::pending().await

@@ -26,7 +26,8 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// How long a collection waits for the node to finish pending unpins, and for Kubo to begin new pins.
+/// How long a collection waits for the node to finish pending unpins, for Kubo to begin new pins, and for an upper
+/// cluster to release its upload hold.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a collection waits for one that is running, or for an upload that began after it.
@@ -36,7 +37,7 @@ pub(super) const PINS_AT_ONCE: usize = 8;
 /// Statuses that are read in one go.
 pub(super) const PAGE: usize = 500;
 /// How long a collection waits for other boards to verify their copies. An upload may be waiting for it.
-const VERIFY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const VERIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the cluster keeps, for this peer's IPFS node.
 struct ClusterContent {
@@ -80,6 +81,7 @@ impl WantedContent for ClusterContent {
         let service = self.service()?;
         let local = &service.local;
         local.check_collection_hold()?;
+        service.check_upload_hold().await?;
         match local.consensus.read_index().await {
             Ok(()) => self.caught_up.store(true, Ordering::Relaxed),
             // Content acknowledged since the last catch-up is kept by its uploads' leases, which wait for a
@@ -133,9 +135,12 @@ impl WantedContent for ClusterContent {
     }
 }
 
-/// Repeats an attempt, for a limited time, while a collection or an upload is in its way.
-async fn wait_for_turn<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let deadline = Instant::now() + TURN_TIMEOUT;
+/// Repeats an attempt, for at most `limit`, while a collection or an upload is in its way.
+async fn wait_for_turn<T, F: Future<Output = Result<T>>>(
+    limit: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T> {
+    let deadline = Instant::now() + limit;
     loop {
         match attempt().await {
             Err(error) if error.kind() == Kind::Conflict && Instant::now() < deadline => {}
@@ -158,6 +163,7 @@ impl PinService {
 
     async fn start_collection(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         self.local.check_collection_hold()?;
+        wait_for_turn(SETTLE_TIMEOUT, || self.check_upload_hold()).await?;
         if let Err(error) = self.local.catch_up().await {
             log::debug!("collecting garbage based on what this peer knows: {error}");
         } else if let Err(error) = self.placement.settle_leftovers(Deletion::None).await {
@@ -166,33 +172,41 @@ impl PinService {
         if self.local.ipfs.embedded().is_some() {
             self.wait_until_none("unpin_queued,unpinning").await?;
             // A full store starts a collection by itself, just when people ask for one too.
-            return wait_for_turn(|| self.local.ipfs.gc()).await;
+            return wait_for_turn(TURN_TIMEOUT, || self.local.ipfs.gc()).await;
         }
         // The first pass of another collection would keep the daemon from beginning this one.
         let busy =
             || Error::conflict("this peer is collecting garbage already: try again when it has finished");
-        let alone =
-            wait_for_turn(|| std::future::ready(self.collecting.try_lock_arc().ok_or_else(busy))).await?;
+        let alone = wait_for_turn(TURN_TIMEOUT, || {
+            std::future::ready(self.collecting.try_lock_arc().ok_or_else(busy))
+        })
+        .await?;
         // Its owner may have removed a pin since the last comparison.
         let (found, differences) = async_channel::bounded(PAGE);
         futures::future::join(self.local.tracker().sync_all(found), differences.count()).await.0?;
-        let take_turn = || {
-            self.uploads.try_write_arc().ok_or_else(|| {
-                Error::conflict(
-                    "an upload to this peer's IPFS daemon is in progress: collect garbage afterwards",
-                )
-            })
-        };
         // These steps can take hours, so they neither precede a certain refusal nor hold up uploads.
-        drop(take_turn()?);
+        drop(self.uploads.refuse_uploads()?);
         self.check_links().await?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued").await?;
         let mut failures = PinFailures::default();
         self.pin_what_is_here(Pass::First, &mut failures).await?;
         self.local.tracker().wait_for_fetches().await;
+        let is_held_below = self.lower_cluster_holds_uploads().await;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
-        let turn = wait_for_turn(|| std::future::ready(take_turn())).await?;
+        let turn = wait_for_turn(TURN_TIMEOUT, || async {
+            // The first check keeps this wait from turning away the puts of an upper cluster.
+            self.check_upload_hold().await?;
+            let turn = self.uploads.refuse_uploads()?;
+            self.check_upload_hold().await.map(|()| turn)
+        });
+        let mut turn = Some(turn.await?);
         self.protect_unpinned_content(&mut failures).await?;
+        if is_held_below {
+            turn = None;
+            if let Err(error) = self.release_lower_holds().await {
+                log::debug!("the lower cluster collects with its upload holds: {error}");
+            }
+        }
         // Not earlier: until now, the tracker saves the content of new pins. A lower cluster takes pins while it collects.
         let mut pause = (!self.local.ipfs.is_cluster()).then(|| self.local.tracker().pause_jobs());
         let removed = self.local.ipfs.gc().await?;
@@ -302,7 +316,7 @@ impl PinService {
             && !self.local.tracker().may_have_had(&pin.cid.to_bytes())?)
     }
 
-    async fn daemon_would_drop(&self, pin: &Pin) -> Result<bool> {
+    pub(super) async fn daemon_would_drop(&self, pin: &Pin) -> Result<bool> {
         let local = &self.local;
         if pin.kind == PinType::Meta
             || self.is_plain_fetch(pin)?

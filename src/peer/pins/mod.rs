@@ -11,6 +11,7 @@
 //! | `status`, `health`, `summary` | what the holders say |
 //! | `unfetched`, `dead` | pins that no board has ever had; listing and removing them |
 //! | `content`, `garbage`, `waiting_pins`, `uploaded_roots`, `repos` | the boards' IPFS stores, and their garbage collection |
+//! | `upload_hold`, `hold_release` | uploads in a composite cluster: their protection in the lower cluster, and its end |
 //!
 //! Rights are not checked here: APIs pin through `pinfold_files::Files`.
 
@@ -21,6 +22,7 @@ mod depth;
 mod garbage;
 pub mod health;
 pub mod hold;
+mod hold_release;
 pub mod options;
 pub mod parts;
 mod plain;
@@ -32,10 +34,12 @@ pub(crate) mod status;
 pub mod summary;
 pub mod unfetched;
 pub mod update;
+mod upload_hold;
 mod uploaded_roots;
 pub mod versions;
 mod waiting_pins;
 
+pub use content::{UploadGuard, UploadLock};
 pub use dead::UnfetchedRemoval;
 
 use crate::local::LocalPeer;
@@ -50,6 +54,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::must_be_content;
 use pinfold_base::runtime::{self, boxed, Notify};
+use pinfold_state::store::changes::ChangeMark;
 use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode};
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,9 +77,10 @@ pub struct PinService {
     /// Notified when this peer has collected garbage.
     pub collected: Arc<Notify>,
     last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
-    /// Held for reading by uploads, and for writing by a collection in an external IPFS daemon, which knows
-    /// nothing of uploads.
-    pub uploads: Arc<smol::lock::RwLock<()>>,
+    pub uploads: UploadLock,
+    upload_hold: Arc<upload_hold::UploadHold>,
+    /// A lower cluster protects all pins that have not changed since this mark.
+    recorded_until: smol::lock::Mutex<Option<ChangeMark>>,
     /// Held throughout a collection in an external IPFS daemon.
     collecting: Arc<smol::lock::Mutex<()>>,
     uploaded_roots: Arc<uploaded_roots::UploadedRoots>,
@@ -98,6 +104,8 @@ impl PinService {
             collected: Arc::default(),
             last_reclaim: Default::default(),
             uploads: Default::default(),
+            upload_hold: upload_hold::UploadHold::of(local.settings.folder.path()),
+            recorded_until: smol::lock::Mutex::default(),
             collecting: Arc::default(),
             uploaded_roots: uploaded_roots::UploadedRoots::of(local.settings.folder.path()),
         })
@@ -114,10 +122,12 @@ impl PinService {
         repos::answers(&calls);
         status::answers(&calls);
         unfetched::answers(&calls);
+        upload_hold::answers(&calls);
         garbage::register_wanted_content(self);
         vec![
             self.local.workers.start(replacement::ReplacementReview::new(self)),
             runtime::spawn(self.clone().spread_late_arrivals()),
+            runtime::spawn(self.clone().keep_releasing_holds()),
         ]
     }
 

@@ -12,11 +12,11 @@ use pinfold_base::{durable, lookup, runtime};
 use pinfold_ipfs::unixfs::hash;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// The fewest new files between two sweeps.
 const SWEEP_AFTER: usize = 1_000;
-/// How long a file stays without a pin. That of an upper cluster follows later, and only when this cluster has a majority.
+/// How long a file stays with neither a pin nor an upload hold, for upper peers of 0.45.1, which take no hold.
 const WAIT_FOR_PIN: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// All methods block.
@@ -31,7 +31,7 @@ impl UploadedRoots {
         Arc::new(UploadedRoots { folder: peer_folder.join("uploaded-roots"), until_sweep: Mutex::new(0) })
     }
 
-    fn add(&self, cid: &Cid, is_needed: impl Fn(&Cid, Duration) -> Result<bool>) -> Result<()> {
+    fn add(&self, cid: &Cid, is_needed: impl Fn(&Cid, SystemTime) -> Result<bool>) -> Result<()> {
         let mut until_sweep = self.until_sweep.lock();
         if *until_sweep == 0 || !lookup::is_dir(&self.folder)? {
             durable::make_folder(&self.folder)?;
@@ -45,14 +45,14 @@ impl UploadedRoots {
         durable::sync_folder(&self.folder)
     }
 
-    /// `is_needed` also gets the age of a file. Returns how many files stay.
-    fn sweep(&self, is_needed: impl Fn(&Cid, Duration) -> Result<bool>) -> Result<usize> {
+    /// `is_needed` also gets the time of the upload. Returns how many files stay.
+    fn sweep(&self, is_needed: impl Fn(&Cid, SystemTime) -> Result<bool>) -> Result<usize> {
         let (listing, mut kept) = (format!("listing {}", self.folder.display()), 0);
         for file in std::fs::read_dir(&self.folder).context(&listing)? {
             let file = file.context(&listing)?;
             let Ok(cid) = file.file_name().to_string_lossy().parse::<Cid>() else { continue };
             let written = file.metadata().and_then(|found| found.modified()).context(&listing)?;
-            if is_needed(&cid, written.elapsed().unwrap_or_default())? {
+            if is_needed(&cid, written)? {
                 kept += 1;
             } else {
                 std::fs::remove_file(file.path())
@@ -72,10 +72,15 @@ fn may_be_recorded(cid: &Cid) -> bool {
     cid.codec() != hash::RAW && hash::inline_content(cid).is_none()
 }
 
+/// Whether an upper cluster may still pin a root.
+fn awaits_pin(uploaded: SystemTime, hold_began: Option<SystemTime>) -> bool {
+    hold_began.is_some_and(|began| began <= uploaded) || uploaded.elapsed().unwrap_or_default() < WAIT_FOR_PIN
+}
+
 /// Once a board has had all of a pin, the guard of last copies covers the root too.
-fn is_unfinished(local: &LocalPeer, cid: &Cid, age: Duration) -> Result<bool> {
+fn is_unfinished(local: &LocalPeer, cid: &Cid, awaits_pin: bool) -> Result<bool> {
     if local.find(cid)?.is_none() {
-        return Ok(age < WAIT_FOR_PIN);
+        return Ok(awaits_pin);
     }
     Ok(local.tracker().held(&cid.to_bytes())? != Some(true))
 }
@@ -89,8 +94,13 @@ impl PinService {
         if !may_be_recorded(&cid) {
             return Ok(());
         }
-        let (roots, local) = (self.uploaded_roots.clone(), self.local.clone());
-        runtime::unblock(move || roots.add(&cid, |other, age| is_unfinished(&local, other, age))).await
+        let (roots, local, hold) =
+            (self.uploaded_roots.clone(), self.local.clone(), self.upload_hold.clone());
+        runtime::unblock(move || {
+            let hold_began = hold.began()?;
+            roots.add(&cid, |other, uploaded| is_unfinished(&local, other, awaits_pin(uploaded, hold_began)))
+        })
+        .await
     }
 
     pub(super) async fn is_uploaded_root(&self, cid: Cid) -> Result<bool> {
@@ -102,6 +112,14 @@ impl PinService {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_root_waits_for_its_pin_as_long_as_its_upload_hold_lasts() {
+        let days_ago = |days: u64| SystemTime::now() - Duration::from_secs(days * 24 * 3_600);
+        assert!(awaits_pin(days_ago(400), Some(days_ago(401))));
+        assert!(!awaits_pin(days_ago(400), Some(days_ago(399))), "its hold was an earlier one");
+        assert_eq!([6, 8].map(|days| awaits_pin(days_ago(days), None)), [true, false]);
+    }
 
     #[test]
     fn a_root_stays_through_restarts_until_it_is_not_needed() {

@@ -2,14 +2,14 @@
 
 use super::beside_kubo::{impatient, put_block};
 use super::scrub::{add_album, text};
-use crate::support::cluster::{cid_of, ok, pinfold, Peer};
+use crate::support::cluster::{cid_of, ok, pinfold, Cluster, Peer};
 use crate::support::damage::block_file;
 use crate::support::disk::SmallDisk;
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
 use crate::support::node_cluster::{Node, NodeCluster};
-use crate::support::proxied::{ipfs, ipfs_ok, Proxied};
-use serde_json::json;
+use crate::support::proxied::{behind, ipfs, ipfs_fed, ipfs_ok, proxy_of, Proxied};
+use serde_json::{json, Value};
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -229,10 +229,12 @@ fn start_collection(board: &Peer) -> Child {
 }
 
 /// Kubo waits longer for a missing block than any test does.
+pub fn be_patient(config: &mut Value) {
+    config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
+}
+
 fn patient() -> Option<NodeCluster> {
-    NodeCluster::of(1, Node::Kubo, |_, config| {
-        config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into()
-    })
+    NodeCluster::of(1, Node::Kubo, |_, config| be_patient(config))
 }
 
 /// Whether a collection succeeds. It has to end in time.
@@ -512,4 +514,42 @@ fn other_downloads_do_not_make_a_collection_wait_for_an_update_to_a_dead_cid() {
         collection.try_wait().expect("a child").is_some()
     });
     assert!(succeeds_in_time(collection));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_upper_peer_takes_uploads_while_the_lower_cluster_prepares_its_collection() {
+    let Some(lower) = Proxied::with(1, |_, config| be_patient(config)) else { return };
+    let (below, kubo) = (lower.peer(0), &lower.kubos[0]);
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(below)]));
+    let slow = SlowPin::start(below, kubo, "on a slow disk");
+    let collection = start_collection(&upper.peers[0]);
+    becomes(true, || is_pinning_for_collection(kubo, &slow.cid));
+    let upload = ipfs_fed(&upper.peers[0], &["add", "-Q"], b"an upload");
+    slow.finish();
+    assert!(succeeds_in_time(collection));
+    assert_eq!(kubo.ok(&["--offline", "cat", upload.trim()]), "an upload");
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_lets_an_update_finish_whose_root_has_arrived_late() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo, old) = (fold.peer(0), &fold.kubos[0], put_block(&fold, "old", &[]));
+    let part = kubo.add(b"a late part", &["--only-hash", "--raw-leaves"]);
+    let new = put_links(&fold, &[&part]);
+    kubo.ok(&["block", "rm", &new]);
+    board.runs(&format!("pin add --wait {old}; pin update --no-status {old} {new}"));
+    // The source takes this long for each step.
+    let pause = || std::thread::sleep(std::time::Duration::from_secs(3));
+    pause();
+    put_links(&fold, &[&part]);
+    pause();
+    let mut collection = start_collection(board);
+    pause();
+    pause();
+    assert!(collection.try_wait().expect("a child").is_none(), "the update was put off");
+    put_block(&fold, "a late part", &[]);
+    assert!(succeeds_in_time(collection));
+    assert!(kubo.has_pinned(&new, "recursive"));
 }

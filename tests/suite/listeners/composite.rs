@@ -1,7 +1,7 @@
 //! Composite clusters, in which the upper cluster uses the proxies of the lower ones as its IPFS daemons.
 //! Covers two and three levels, with embedded nodes or a real Kubo at the bottom.
 
-use crate::faults::kubo_collections::{collects_in_time, fill_pin_disk, pin_until_refused};
+use crate::faults::kubo_collections::{be_patient, collects_in_time, fill_pin_disk, pin_until_refused};
 use crate::support;
 
 use serde_json::Value;
@@ -371,7 +371,6 @@ fn a_refused_pin_blocks_a_collection_although_the_contacted_board_lacks_its_bloc
 #[test]
 #[ignore = "slow: waits for timeouts"]
 fn a_collection_on_two_levels_above_kubo_does_not_wait_for_dead_pins() {
-    let be_patient = |config: &mut Value| config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
     let Some(lower) = Proxied::with(1, |_, config| be_patient(config)) else { return };
     let upper = Cluster::with(1, |_, config| {
         behind(config, &[proxy_of(lower.peer(0))]);
@@ -427,4 +426,80 @@ fn uploads_go_on_while_a_collection_waits_for_an_update_below() {
         collection.join().unwrap();
     });
     assert!(kubo.has_pinned(&new, "recursive"));
+}
+
+fn has_upload_hold(board: &Peer) -> bool {
+    board.folder.join("upload-hold").exists()
+}
+
+/// Stores content through an upper peer in every way that pins it, and returns the CIDs.
+fn upload_in_all_ways(upper: &Cluster) -> [String; 4] {
+    let top = &upper.peers[0];
+    let imported = ipfs_fed(top, &["block", "put"], b"imported");
+    let mut export = support::proxied::ipfs(top, &["dag", "export", imported.trim()]);
+    let archive = export.output().expect("exported").stdout;
+    ipfs_ok(top, &["block", "rm", imported.trim()]);
+    ipfs_fed(top, &["dag", "import"], &archive);
+    let added = ipfs_fed(top, &["add", "-Q"], b"added");
+    let block = ipfs_fed(top, &["block", "put", "--pin"], b"a block");
+    let value = ipfs_fed(top, &["dag", "put", "--pin"], br#"{"a":"value"}"#);
+    [imported, added, block, value].map(|cid| cid.trim().to_owned())
+}
+
+fn assert_stored(board: &Peer, cids: &[String]) {
+    for cid in cids {
+        ipfs_ok(board, &["--offline", "block", "stat", cid]);
+    }
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_lower_cluster_spares_uploads_until_it_has_their_pins_even_after_restarts() {
+    let Some(_) = support::kubo::needed() else { return };
+    let mut lower = leaf(2, "lower");
+    let mut upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(&lower.peers[0])]));
+    // A board collects without a majority only if it has collected with one.
+    lower.peers[0].does(&["ipfs", "gc", "--local"]);
+    lower.peers[1].kill();
+    let garbage = ipfs_fed(&lower.peers[0], &["block", "put"], b"garbage");
+    let cids = upload_in_all_ways(&upper);
+    lower.peers[0].does(&["ipfs", "gc", "--local"]);
+    assert!(!lower.peers[0].stores(garbage.trim()));
+    assert_stored(&lower.peers[0], &cids);
+
+    upper.peers[0].kill();
+    lower.peers[0].kill();
+    lower.peers.iter_mut().for_each(|board| board.start(&["daemon"]));
+    lower.peers[0].refuses(&["ipfs", "gc"], "upload-hold");
+    upper.peers[0].start(&["daemon"]);
+    support::files::becomes(false, || has_upload_hold(&lower.peers[0]));
+    lower.peers[0].does(&["ipfs", "gc"]);
+    assert_stored(&lower.peers[0], &cids);
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_lower_cluster_beside_kubo_does_not_collect_before_it_has_the_pins_from_two_levels_up() {
+    let Some(mut lower) = Proxied::of(2) else { return };
+    let middle = Cluster::with(1, |_, config| behind(config, &[proxy_of(lower.peer(0))]));
+    let upper = above(&[&middle]);
+    lower.cluster.peers[1].kill();
+    let cids = upload_in_all_ways(&upper);
+    lower.peer(0).refuses(&["ipfs", "gc", "--local"], "upload-hold");
+    lower.cluster.peers[1].start(&["daemon"]);
+    support::files::becomes(false, || has_upload_hold(lower.peer(0)));
+    lower.peer(0).does(&["ipfs", "gc"]);
+    assert_stored(lower.peer(0), &cids);
+}
+
+#[test]
+fn an_upload_hold_ends_although_its_upload_has_no_pin() {
+    let lower = Cluster::of(1);
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let cid = ok(top.ctl(&["add", "-Q", "--no-pin", &file(&upper, "unwanted", b"never pinned")]));
+    assert!(below.stores(cid.trim()));
+    support::files::becomes(false, || has_upload_hold(below));
+    below.does(&["ipfs", "gc"]);
+    assert!(!below.stores(cid.trim()));
 }

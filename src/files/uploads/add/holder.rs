@@ -28,10 +28,10 @@ use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::types::Shortfall;
 use pinfold_ipfs::{Block, Ipfs, Lease, UploadWriter};
 use pinfold_net::rpc::{Bidirectional, Call, Method};
+use pinfold_peer::pins::UploadGuard;
 use pinfold_peer::rpc::{self, cid_of, Handlers, NextItem};
 use pinfold_peer::PEER_TIMEOUT;
 use serde::{Deserialize, Serialize};
-use smol::lock::RwLockReadGuardArc;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -81,7 +81,7 @@ pub(crate) enum GcGuard {
     /// The lease of an embedded node.
     Lease(Lease),
     /// Kubo has no leases, so this lock stops this peer from starting a collection.
-    Turn(#[allow(dead_code, reason = "held, not read")] RwLockReadGuardArc<()>),
+    Turn(#[allow(dead_code, reason = "held, not read")] UploadGuard),
 }
 
 /// The importer's handle that keeps durable blocks on one holder until they are pinned.
@@ -134,12 +134,7 @@ impl GcGuard {
         if let Some(lease) = service.local.ipfs.lease().await? {
             return Ok(GcGuard::Lease(lease));
         }
-        service.pins.uploads.try_read_arc().map(GcGuard::Turn).ok_or_else(|| {
-            Error::unavailable(
-                "this peer's IPFS daemon is collecting garbage and could remove part of an upload: add it again \
-                 afterwards",
-            )
-        })
+        service.pins.uploads.hold_collections().map(GcGuard::Turn)
     }
 
     fn is_over(&self) -> bool {

@@ -10,7 +10,6 @@ use pinfold_base::runtime::block_on;
 use pinfold_ipfs::scripted::ScriptedNode;
 use pinfold_ipfs::unixfs::{hash, BlockSink as _};
 use pinfold_ipfs::Block;
-use std::sync::Arc;
 
 fn block(n: u32, size: usize) -> Block {
     let mut data = vec![0; size];
@@ -33,8 +32,8 @@ fn board() -> Board {
 }
 
 fn stores_on(board: Board, node: &ScriptedNode) -> Holder {
-    let (node, turn) = (node.clone(), Arc::new(smol::lock::RwLock::new(())));
-    let hold = GcGuard::Turn(turn.try_read_arc().expect("nobody collects"));
+    let (node, turn) = (node.clone(), pinfold_peer::pins::UploadLock::default());
+    let hold = GcGuard::Turn(turn.hold_collections().expect("nobody collects"));
     Holder::start(board, |incoming, accept| async move {
         let _ = accept.try_send(());
         store_all(&node, &hold, incoming).await?;

@@ -1,0 +1,34 @@
+//! The upload holds of a lower cluster (see `docs/guides/composite.md`).
+
+use super::Kubo;
+use pinfold_base::error::Result;
+use serde::{Deserialize, Serialize};
+
+/// Asks a pinfold proxy to keep the blocks of a request until its hold is released. Kubo ignores this header.
+pub const HOLD: &str = "x-pinfold-hold";
+
+/// The answer to `repo/release`.
+#[derive(Default, Serialize, Deserialize)]
+pub struct UploadHolds {
+    /// One for each board that still has a hold.
+    #[serde(rename = "Tokens")]
+    pub tokens: Vec<u64>,
+    /// Whether all boards that run have this feature.
+    #[serde(rename = "IsOnAllBoards")]
+    pub is_on_all_boards: bool,
+}
+
+impl Kubo {
+    /// See [`crate::Ipfs::release_upload_holds`].
+    pub(super) async fn release_holds(&self, tokens: &[u64]) -> Result<UploadHolds> {
+        let args = Vec::from_iter(tokens.iter().map(|token| format!("arg={token}"))).join("&");
+        let limit = self.config.ipfs_request_timeout;
+        let Some(reply) = self.client.call_if_known(&format!("repo/release?{args}"), limit).await? else {
+            return Ok(UploadHolds::default());
+        };
+        // An older proxy passes the call on to a cluster below it, and has no hold of its own.
+        let is_own_answer = self.client.is_from_pinning_cluster(&reply);
+        let holds: UploadHolds = reply.json(limit).await?;
+        Ok(UploadHolds { is_on_all_boards: holds.is_on_all_boards && is_own_answer, ..holds })
+    }
+}

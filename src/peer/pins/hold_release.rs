@@ -1,0 +1,114 @@
+//! An upper peer releases the upload holds of its lower cluster (`upload_hold`), once that cluster has the pins.
+//!
+//! The order makes a release safe: read the tokens, see that no upload is undecided, have the pins recorded, and release
+//! by those tokens. An upload that begins meanwhile changes a token. Nothing is stored here, so a restart loses nothing.
+
+use super::garbage::{PAGE, PINS_AT_ONCE, VERIFY_TIMEOUT};
+use super::PinService;
+use crate::placement::repin::CollectionGuard;
+use crate::rpc::cid_of;
+use cid::Cid;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_ipfs::{LocalPinOutcome, OnMissingBlock};
+use pinfold_state::store::changes::ChangeMark;
+use pinfold_state::Pin;
+use pinfold_tracker::plan;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// After an upload, the tracker usually pins it within this time, so that the lower cluster need not be asked twice.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// The lower cluster is asked this often even without uploads, because a board with a hold may have been off.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+impl PinService {
+    pub(super) async fn keep_releasing_holds(self: Arc<Self>) {
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        while self.local.ipfs.embedded().is_none() {
+            let began = Instant::now();
+            if self.local.ipfs.is_cluster() {
+                if let Err(error) = self.release_lower_holds().await {
+                    log::debug!("the upload holds of the lower cluster stay: {error}");
+                    // An attempt may have read all pins.
+                    runtime::sleep(began.elapsed()).await;
+                }
+            }
+            let ended = runtime::timeout(backoff.pause(), "", async {
+                self.uploads.ended.wait().await;
+                Ok(())
+            });
+            backoff.note(ended.await.is_ok());
+            runtime::sleep(FIRST_PAUSE).await;
+        }
+    }
+
+    /// Whether every board of a lower cluster protects this peer's uploads from its own collections.
+    pub(super) async fn lower_cluster_holds_uploads(&self) -> bool {
+        let ipfs = &self.local.ipfs;
+        ipfs.is_cluster() && ipfs.release_upload_holds(&[]).await.is_ok_and(|holds| holds.is_on_all_boards)
+    }
+
+    pub(super) async fn release_lower_holds(&self) -> Result<()> {
+        let mut recorded_until = self.recorded_until.lock().await;
+        let tokens = self.local.ipfs.release_upload_holds(&[]).await?.tokens;
+        if tokens.is_empty() || self.uploads.has_uploads() || self.upload_hold_token().await?.is_some() {
+            return Ok(());
+        }
+        // An upload from before a restart may have been committed without this peer.
+        if recorded_until.is_none() {
+            self.local.catch_up().await?;
+        }
+        *recorded_until = self.record_pins_since(*recorded_until).await?;
+        self.local.ipfs.release_upload_holds(&tokens).await.map(drop)
+    }
+
+    /// Makes sure that the lower cluster would not collect the last copy of a pin that has changed. Returns the next mark.
+    async fn record_pins_since(&self, mark: Option<ChangeMark>) -> Result<Option<ChangeMark>> {
+        let (now, changed) = self.local.state.pin_changes(mark).map(|found| (found.now, found.keys)).unzip();
+        let mut pages = changed
+            .flatten()
+            .map_or_else(|| self.local.pages_of_pins(PAGE, |pins| pins), |keys| self.pages_of(keys));
+        let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
+        while let Some(pins) = pages.try_next().await? {
+            let checks = stream::iter(pins).map(|pin| self.unless_kept_below(pin));
+            let found: Vec<_> = checks.buffer_unordered(PINS_AT_ONCE).try_collect().await?;
+            let cids = Vec::from_iter(found.into_iter().flatten());
+            let releasable = guard.releasable(&cids).await?;
+            if let Some(cid) = cids.iter().find(|cid| !releasable.contains(cid)) {
+                return Err(Error::conflict(format!(
+                    "it has no pin of {cid}, and no other board has verified a copy"
+                )));
+            }
+        }
+        Ok(now)
+    }
+
+    fn pages_of(&self, keys: BTreeSet<Vec<u8>>) -> BoxStream<'static, Result<Vec<Pin>>> {
+        let local = self.local.clone();
+        let pages = stream::iter(keys).chunks(PAGE).then(move |keys| {
+            let local = local.clone();
+            runtime::unblock(move || {
+                keys.iter().filter_map(|key| local.find(&cid_of(key).ok()?).transpose()).collect()
+            })
+        });
+        pages.boxed()
+    }
+
+    /// Returns the CID if the lower cluster may have blocks of it that it would collect.
+    async fn unless_kept_below(&self, pin: Pin) -> Result<Option<Cid>> {
+        let tracker = self.local.tracker();
+        let is_kept = if !plan::is_here(&pin, &self.local.me) {
+            !self.daemon_would_drop(&pin).await?
+        } else if tracker.held(&pin.cid.to_bytes())? == Some(true) {
+            true
+        } else {
+            let outcome = tracker.pin_if_here(&pin.cid, pin.mode, OnMissingBlock::LeaveToCluster).await?;
+            matches!(outcome, LocalPinOutcome::Pinned | LocalPinOutcome::Recorded)
+        };
+        Ok((!is_kept).then_some(pin.cid))
+    }
+}

@@ -1,0 +1,174 @@
+//! The upload hold of a board in a lower cluster: it protects the blocks that an upper cluster has put here, until this
+//! cluster has their pins.
+//!
+//! Each such put begins the hold or renews its token. The upper peer releases the hold by that token (`hold_release`), so a
+//! release that a put has overtaken does nothing. There is no timeout, and the hold outlasts a restart.
+
+use super::PinService;
+use crate::rpc::Handlers;
+use parking_lot::Mutex;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::runtime::{self, boxed};
+use pinfold_base::{durable, lookup};
+use pinfold_ipfs::{Lease, UploadHolds};
+use pinfold_net::rpc::Method;
+use std::hash::{BuildHasher as _, RandomState};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+/// Ends the callee's hold if its token is among these. Returns the token of a hold that stays. Since 0.45.2.
+const RELEASE: Method<Vec<u64>, Option<u64>> =
+    Method::of_holders("cluster.release_upload_hold", Duration::from_secs(3));
+
+/// All methods block.
+pub(super) struct UploadHold {
+    /// An empty file that exists as long as the hold.
+    file: PathBuf,
+    state: Mutex<HoldState>,
+}
+
+struct HoldState {
+    token: u64,
+    /// With an embedded node, it covers all blocks that were put since the file was made.
+    lease: Option<Lease>,
+}
+
+impl UploadHold {
+    pub(super) fn of(peer_folder: &Path) -> Arc<Self> {
+        // Random, so that no token of an earlier run or another board matches.
+        let state = HoldState { token: RandomState::new().hash_one(()), lease: None };
+        Arc::new(UploadHold { file: peer_folder.join("upload-hold"), state: Mutex::new(state) })
+    }
+
+    fn renew(&self, new_lease: impl FnOnce() -> Option<Lease>) -> Result<()> {
+        let mut state = self.state.lock();
+        state.token = state.token.wrapping_add(1);
+        if lookup::exists(&self.file)? {
+            return Ok(());
+        }
+        std::fs::File::create(&self.file).context(format_args!("creating {}", self.file.display()))?;
+        state.lease = new_lease();
+        durable::sync_folder(durable::folder_of(&self.file))
+    }
+
+    /// `None` without a hold.
+    fn token(&self) -> Result<Option<u64>> {
+        let mut state = self.state.lock();
+        if lookup::exists(&self.file)? {
+            return Ok(Some(state.token));
+        }
+        // The owner may have deleted the file.
+        state.lease = None;
+        Ok(None)
+    }
+
+    fn release(&self, tokens: &[u64]) -> Result<()> {
+        let mut state = self.state.lock();
+        if tokens.contains(&state.token) {
+            durable::remove(&self.file)?;
+            state.lease = None;
+        }
+        Ok(())
+    }
+
+    /// When the hold began, by this board's clock. `None` without a hold.
+    pub(super) fn began(&self) -> Result<Option<SystemTime>> {
+        lookup::metadata(&self.file)?.map(|file| file.modified().context(self.file.display())).transpose()
+    }
+
+    /// Refuses a collection that would not spare the held blocks.
+    fn check(&self) -> Result<()> {
+        if self.token()?.is_none() || self.state.lock().lease.as_ref().is_some_and(|lease| !lease.is_over()) {
+            return Ok(());
+        }
+        Err(Error::conflict(format!(
+            "nothing was collected, because an upper cluster has uploaded content to this board, and has not pinned it here \
+             yet: try again after its uploads, while its peer runs and this cluster has a majority, or delete {} to give up \
+             that content",
+            self.file.display()
+        )))
+    }
+}
+
+pub(super) fn answers(calls: &Handlers<'_, PinService>) {
+    calls.one(&RELEASE, |service, _, tokens| Box::pin(service.release_own_hold(tokens)));
+}
+
+impl PinService {
+    /// Call it before storing blocks for an upper cluster.
+    ///
+    /// # Errors
+    /// While this peer's IPFS daemon is collecting garbage, and if the peer's folder cannot be written.
+    pub async fn renew_upload_hold(&self) -> Result<()> {
+        // A collection must either see the hold, or keep this put out.
+        let upload = self.uploads.hold_collections()?;
+        let (hold, node) = (self.upload_hold.clone(), self.local.ipfs.embedded());
+        runtime::unblock(move || {
+            let _upload = upload;
+            hold.renew(|| node.map(|node| node.lease_all_puts()))
+        })
+        .await
+    }
+
+    /// Releases the holds with these tokens on all boards that answer, and returns the other holds.
+    #[boxed]
+    pub async fn release_upload_holds(&self, tokens: Vec<u64>) -> UploadHolds {
+        let asked =
+            self.metrics.alive().into_iter().map(|board| self.local.rpc.ask(board, &RELEASE, &tokens));
+        let answers = futures::future::join_all(asked).await;
+        let is_outdated = |answer: &Result<_>| answer.as_ref().is_err_and(|error| RELEASE.is_unknown(error));
+        UploadHolds {
+            is_on_all_boards: !answers.iter().any(is_outdated),
+            tokens: answers.into_iter().filter_map(|answer| answer.ok().flatten()).collect(),
+        }
+    }
+
+    async fn release_own_hold(&self, tokens: Vec<u64>) -> Result<Option<u64>> {
+        if self.upload_hold_token().await?.is_some_and(|token| tokens.contains(&token)) {
+            // Another board may have taken the pins.
+            self.local.catch_up().await?;
+            let hold = self.upload_hold.clone();
+            runtime::unblock(move || hold.release(&tokens)).await?;
+            // This cluster may have a lower one too.
+            self.uploads.ended.notify();
+        }
+        self.upload_hold_token().await
+    }
+
+    pub(super) async fn upload_hold_token(&self) -> Result<Option<u64>> {
+        let hold = self.upload_hold.clone();
+        runtime::unblock(move || hold.token()).await
+    }
+
+    pub(super) async fn check_upload_hold(&self) -> Result<()> {
+        let hold = self.upload_hold.clone();
+        runtime::unblock(move || hold.check()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn renewed(hold: &UploadHold) -> u64 {
+        hold.renew(|| None).expect("renewed");
+        hold.token().expect("read").expect("a hold")
+    }
+
+    #[test]
+    fn a_release_that_a_put_or_a_restart_has_overtaken_does_nothing() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let hold = UploadHold::of(folder.path());
+        assert_eq!(hold.check(), Ok(()));
+        let (first, second) = (renewed(&hold), renewed(&hold));
+        hold.release(&[first]).expect("answered");
+        hold.check().expect_err("held after another put");
+
+        let restarted = UploadHold::of(folder.path());
+        restarted.release(&[first, second]).expect("answered");
+        restarted.check().expect_err("held after a restart");
+        restarted.release(&[first, restarted.token().expect("read").expect("a hold")]).expect("answered");
+        assert_eq!(restarted.check(), Ok(()));
+    }
+}
