@@ -2,14 +2,13 @@
 
 use super::digest;
 use super::pin::Pin;
-use super::version::VERSION_KEY;
 use crate::store::{Applied, StateStore, Table, WriteBatch};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 pub(super) struct Transaction {
     store: Arc<dyn StateStore>,
@@ -18,8 +17,6 @@ pub(super) struct Transaction {
     written: BTreeMap<(Table, Vec<u8>), usize>,
     /// The row last read, cleared by any write. Saves `put` a second lookup in a read-modify-write.
     looked_up: Option<(Table, Vec<u8>, Option<Vec<u8>>)>,
-    /// The stored row of the cluster version, which is needed several times for each pin of a batch.
-    version: OnceLock<Option<Vec<u8>>>,
     /// The state digest including these writes.
     pub(super) digest: u128,
 }
@@ -28,14 +25,7 @@ impl Transaction {
     /// Starts an empty transaction on a state with this digest.
     pub(super) fn new(store: Arc<dyn StateStore>, at: Applied, digest: u128) -> Transaction {
         let batch = WriteBatch::new(Vec::new(), Some(at));
-        Transaction {
-            store,
-            batch,
-            written: BTreeMap::new(),
-            looked_up: None,
-            version: OnceLock::new(),
-            digest,
-        }
+        Transaction { store, batch, written: BTreeMap::new(), looked_up: None, digest }
     }
 
     pub(super) fn get(&mut self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
@@ -53,10 +43,6 @@ impl Transaction {
     pub(super) fn peek(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
         match self.written.get(&(table, key.to_vec())) {
             Some(&at) => Ok(self.batch.writes[at].2.clone()),
-            None if table == Table::Meta && key == VERSION_KEY => match self.version.get() {
-                Some(row) => Ok(row.clone()),
-                None => self.store.get(table, key).inspect(|row| _ = self.version.set(row.clone())),
-            },
             None => self.store.get(table, key),
         }
     }
