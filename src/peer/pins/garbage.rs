@@ -82,6 +82,9 @@ impl WantedContent for ClusterContent {
         let local = &service.local;
         local.check_collection_hold()?;
         service.check_upload_hold().await?;
+        if service.has_upload_hold().await? {
+            log::info!(target: "cluster", "keeping all blocks that were put since an upper cluster began its upload hold");
+        }
         match local.consensus.read_index().await {
             Ok(()) => self.caught_up.store(true, Ordering::Relaxed),
             // Content acknowledged since the last catch-up is kept by its uploads' leases, which wait for a
@@ -181,9 +184,7 @@ impl PinService {
             std::future::ready(self.collecting.try_lock_arc().ok_or_else(busy))
         })
         .await?;
-        // Its owner may have removed a pin since the last comparison.
-        let (found, differences) = async_channel::bounded(PAGE);
-        futures::future::join(self.local.tracker().sync_all(found), differences.count()).await.0?;
+        self.compare_with_daemon().await?;
         // These steps can take hours, so they neither precede a certain refusal nor hold up uploads.
         drop(self.uploads.refuse_uploads()?);
         self.check_links().await?;
@@ -216,6 +217,12 @@ impl PinService {
             _ = (&turn, &alone);
         });
         Ok(removed.boxed())
+    }
+
+    /// The daemon's owner may have removed a pin since the last comparison.
+    pub(super) async fn compare_with_daemon(&self) -> Result<()> {
+        let (found, differences) = async_channel::bounded(PAGE);
+        futures::future::join(self.local.tracker().sync_all(found), differences.count()).await.0
     }
 
     /// The last pass covers the plain pins that this board is to hold, and the check covers all others.

@@ -10,12 +10,12 @@ use crate::rpc::cid_of;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_ipfs::{LocalPinOutcome, OnMissingBlock};
 use pinfold_state::store::changes::ChangeMark;
 use pinfold_state::Pin;
-use pinfold_tracker::plan;
+use pinfold_tracker::{plan, TrackerStatus};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,18 +24,25 @@ use std::time::{Duration, Instant};
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// The lower cluster is asked this often even without uploads, because a board with a hold may have been off.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Failures in a row before the first warning, and between warnings. The first few may wait for a verification.
+const WARN_AFTER: u32 = 4;
+const WARN_EVERY: u32 = 120;
 
 impl PinService {
     pub(super) async fn keep_releasing_holds(self: Arc<Self>) {
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let (mut backoff, mut failures) = (Backoff::new(FIRST_PAUSE, LONGEST_PAUSE), 0_u32);
         while self.local.ipfs.embedded().is_none() {
             let began = Instant::now();
-            if self.local.ipfs.is_cluster() {
-                if let Err(error) = self.release_lower_holds().await {
-                    log::debug!("the upload holds of the lower cluster stay: {error}");
-                    // An attempt may have read all pins.
-                    runtime::sleep(began.elapsed()).await;
-                }
+            let attempt =
+                if self.local.ipfs.is_cluster() { self.release_lower_holds().await } else { Ok(()) };
+            failures = if attempt.is_ok() { 0 } else { failures.saturating_add(1) };
+            if let Err(error) = attempt {
+                // The tracker reports a lower cluster that does not answer.
+                let is_news = failures % WARN_EVERY == WARN_AFTER && error.kind() != Kind::Unavailable;
+                let level = if is_news { log::Level::Warn } else { log::Level::Debug };
+                log::log!(target: "cluster", level, "the upload hold in the lower cluster stays: {error}");
+                // An attempt may have read all pins.
+                runtime::sleep(began.elapsed()).await;
             }
             let ended = runtime::timeout(backoff.pause(), "", async {
                 self.uploads.ended.wait().await;
@@ -55,7 +62,7 @@ impl PinService {
     pub(super) async fn release_lower_holds(&self) -> Result<()> {
         let mut recorded_until = self.recorded_until.lock().await;
         let tokens = self.local.ipfs.release_upload_holds(&[]).await?.tokens;
-        if tokens.is_empty() || self.uploads.has_uploads() || self.upload_hold_token().await?.is_some() {
+        if tokens.is_empty() || self.uploads.has_uploads() || self.has_upload_hold().await? {
             return Ok(());
         }
         // An upload from before a restart may have been committed without this peer.
@@ -69,18 +76,24 @@ impl PinService {
     /// Makes sure that the lower cluster would not collect the last copy of a pin that has changed. Returns the next mark.
     async fn record_pins_since(&self, mark: Option<ChangeMark>) -> Result<Option<ChangeMark>> {
         let (now, changed) = self.local.state.pin_changes(mark).map(|found| (found.now, found.keys)).unzip();
-        let mut pages = changed
-            .flatten()
-            .map_or_else(|| self.local.pages_of_pins(PAGE, |pins| pins), |keys| self.pages_of(keys));
+        let changed = changed.flatten();
+        // One listing is cheaper than a question about each pin.
+        let is_compared = changed.is_none();
+        if is_compared {
+            self.compare_with_daemon().await?;
+        }
+        let mut pages =
+            changed.map_or_else(|| self.local.pages_of_pins(PAGE, |pins| pins), |keys| self.pages_of(keys));
         let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
         while let Some(pins) = pages.try_next().await? {
-            let checks = stream::iter(pins).map(|pin| self.unless_kept_below(pin));
+            let checks = stream::iter(pins).map(|pin| self.unless_kept_below(pin, is_compared));
             let found: Vec<_> = checks.buffer_unordered(PINS_AT_ONCE).try_collect().await?;
             let cids = Vec::from_iter(found.into_iter().flatten());
             let releasable = guard.releasable(&cids).await?;
             if let Some(cid) = cids.iter().find(|cid| !releasable.contains(cid)) {
                 return Err(Error::conflict(format!(
-                    "it has no pin of {cid}, and no other board has verified a copy"
+                    "that cluster has no pin of {cid}, and no other board has verified a copy: check that it has a majority \
+                     and room, or remove that pin"
                 )));
             }
         }
@@ -98,12 +111,13 @@ impl PinService {
         pages.boxed()
     }
 
-    /// Returns the CID if the lower cluster may have blocks of it that it would collect.
-    async fn unless_kept_below(&self, pin: Pin) -> Result<Option<Cid>> {
+    /// Returns the CID if the lower cluster may have blocks of it that it would collect. Without a fresh comparison, the
+    /// tracker's record may be from before somebody unpinned it there.
+    async fn unless_kept_below(&self, pin: Pin, is_compared: bool) -> Result<Option<Cid>> {
         let tracker = self.local.tracker();
         let is_kept = if !plan::is_here(&pin, &self.local.me) {
             !self.daemon_would_drop(&pin).await?
-        } else if tracker.held(&pin.cid.to_bytes())? == Some(true) {
+        } else if is_compared && tracker.cached_status(&pin.cid)?.0.status == TrackerStatus::Pinned {
             true
         } else {
             let outcome = tracker.pin_if_here(&pin.cid, pin.mode, OnMissingBlock::LeaveToCluster).await?;

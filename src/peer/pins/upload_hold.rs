@@ -83,8 +83,8 @@ impl UploadHold {
             return Ok(());
         }
         Err(Error::conflict(format!(
-            "nothing was collected, because an upper cluster has uploaded content to this board, and has not pinned it here \
-             yet: try again after its uploads, while its peer runs and this cluster has a majority, or delete {} to give up \
+            "nothing was collected, because an upper cluster has uploaded to this board, and has not pinned all of its \
+             content here yet: try again between its uploads, see its peer's log if this lasts, or delete {} to give up \
              that content",
             self.file.display()
         )))
@@ -136,7 +136,15 @@ impl PinService {
         self.upload_hold_token().await
     }
 
-    pub(super) async fn upload_hold_token(&self) -> Result<Option<u64>> {
+    /// Whether blocks of an upper cluster take up space here that no collection can free yet.
+    ///
+    /// # Errors
+    /// If the peer's folder cannot be read.
+    pub async fn has_upload_hold(&self) -> Result<bool> {
+        Ok(self.upload_hold_token().await?.is_some())
+    }
+
+    async fn upload_hold_token(&self) -> Result<Option<u64>> {
         let hold = self.upload_hold.clone();
         runtime::unblock(move || hold.token()).await
     }

@@ -485,6 +485,36 @@ fn the_oldest_removed_file_makes_room_after_two_days_with_an_alert() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
+fn a_board_that_is_full_of_held_uploads_deletes_no_removed_file() {
+    let Some((cluster, clock)) = watchful(1, |_| "10MB") else { return };
+    let peer = &cluster.peers[0];
+    peer.put("old", content(1));
+    peer.does(&["rm", "old"]);
+    peer.put("kept", content(2));
+    let call = |path: &str, headers: &[(String, String)], body: &[u8]| {
+        let answer =
+            support::http::send(peer.proxy(), "POST", &format!("/api/v0/{path}"), headers, Some(body));
+        answer.ok().filter(|answer| answer.status == 200).expect("accepted").text()
+    };
+    for block in content(3).chunks(1 << 20) {
+        let part = vec![("Content-Disposition".into(), "form-data; name=\"file\"".into())];
+        let (kind, body) = support::http::multipart(&[(part, block.to_vec())]);
+        call("block/put", &[("Content-Type".into(), kind), ("X-Pinfold-Hold".into(), "1".into())], &body);
+    }
+    until_looked_at(peer);
+    clock.pass(2 * DAY + 60);
+    peer.wait_rounds("tree-make-room", 25);
+    assert_eq!(removed(peer), ["old"]);
+
+    let holds: Value = serde_json::from_str(&call("repo/release", &[], b"")).expect("JSON");
+    call(&format!("repo/release?arg={}", holds["Tokens"][0]), &[], b"");
+    becomes(true, || peer.log().contains("has run a garbage collection"));
+    peer.wait_rounds("tree-make-room", 10);
+    assert_eq!(removed(peer), ["old"]);
+}
+
+#[test]
 fn a_full_board_drops_its_own_copy_of_a_removed_file() {
     let Some((cluster, clock)) = watchful(2, |n| ["1GB", "10MB"][n]) else { return };
     let peer = &cluster.peers[0];

@@ -4,6 +4,7 @@
 use crate::faults::kubo_collections::{be_patient, collects_in_time, fill_pin_disk, pin_until_refused};
 use crate::support;
 
+use pinfold_ipfs::unixfs::hash;
 use serde_json::Value;
 use std::process::Stdio;
 use std::time::Duration;
@@ -502,4 +503,46 @@ fn an_upload_hold_ends_although_its_upload_has_no_pin() {
     support::files::becomes(false, || has_upload_hold(below));
     below.does(&["ipfs", "gc"]);
     assert!(!below.stores(cid.trim()));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn adding_again_what_was_unpinned_below_is_safe_while_the_upper_queue_is_busy() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = Cluster::of(1);
+    let upper = Cluster::with(1, |_, config| {
+        behind(config, &[proxy_of(&lower.peers[0])]);
+        config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
+    });
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let add = || {
+        let cid = ipfs_fed(top, &["add", "-Q"], b"added twice").trim().to_owned();
+        support::files::becomes(false, || has_upload_hold(below));
+        cid
+    };
+    let cid = add();
+    top.wait_status(&cid, "pinned", 1);
+    below.runs(&format!("pin rm {cid}; ipfs gc"));
+
+    // A fetch keeps the only worker as long as its blocks arrive.
+    let parts = Vec::from_iter((0..200).map(|n| format!("part {n}")));
+    let link =
+        |part: &String| serde_json::json!({ "/": hash::cid_of(1, hash::RAW, part.as_bytes()).to_string() });
+    let slow =
+        ipfs_fed(below, &["dag", "put"], Value::from_iter(parts.iter().map(link)).to_string().as_bytes());
+    top.does(&["pin", "add", "--no-status", slow.trim()]);
+    top.wait_status(slow.trim(), "pinning", 1);
+    std::thread::scope(|scope| {
+        let again = scope.spawn(|| {
+            add();
+            below.does(&["ipfs", "gc"]);
+            below.stores(&cid)
+        });
+        for part in parts.iter().take_while(|_| !again.is_finished()) {
+            ipfs_fed(below, &["block", "put"], part.as_bytes());
+            // The pace of the source.
+            std::thread::sleep(Duration::from_millis(300));
+        }
+        assert!(again.join().unwrap(), "the upload was collected");
+    });
 }

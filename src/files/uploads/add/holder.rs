@@ -39,7 +39,7 @@ use std::time::{Duration, Instant};
 /// Stores blocks and protects them until their pins are known.
 const UPLOAD: Method<Bidirectional, Bidirectional> =
     Method::of_holders("cluster.upload", PEER_TIMEOUT).bulk();
-/// Asks whether a peer is receiving an upload.
+/// Asks whether a peer is receiving an upload, or holds one of an upper cluster.
 const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
 /// Initial and maximum delay between attempts to reach a majority.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
@@ -336,7 +336,11 @@ impl Drop for IncomingUpload<'_> {
 
 pub(crate) fn answers(calls: &Handlers<'_, FileService>) {
     calls.bidirectional(&UPLOAD, |service, call| Box::pin(serve(service, call)));
-    calls.one(&RECEIVING, |service, _, ()| Box::pin(async { Ok(Arc::strong_count(&service.receiving) > 1) }));
+    calls.one(&RECEIVING, |service, _, ()| {
+        Box::pin(async {
+            Ok(Arc::strong_count(&service.receiving) > 1 || service.pins.has_upload_hold().await?)
+        })
+    });
     calls.bidirectional(&compat::uploads::BLOCKS, |service, call| {
         Box::pin(compat::uploads::serve(service, &*service.local.ipfs, call))
     });
