@@ -39,7 +39,7 @@ pub use damage::{Damage, DamageSender};
 pub use embedded::blocks::Durability;
 pub use embedded::{Lease, PendingWrite};
 pub use kubo::UploadHolds;
-pub use upload::UploadWriter;
+pub use upload::{UploadSite, UploadWriter};
 pub use wanted::{FilePage, NotYetKnown, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 
 use async_trait::async_trait;
@@ -330,6 +330,10 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Stores blocks (durable before it returns), checking each hash. Refuses with `Full` at the storage
     /// limit.
     async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()>;
+    /// As [`Ipfs::put_blocks`], but a lower cluster gets them on the board that has the upload's earlier blocks, or not at all.
+    async fn put_blocks_at(&self, _site: &UploadSite, blocks: Vec<Block>) -> Result<()> {
+        self.put_blocks(blocks).await
+    }
     /// Starts a lease for blocks that will be pinned later. Blocks put under it are safe from garbage
     /// collection until it is dropped. `None` if the node has no leases (Kubo).
     async fn lease(&self) -> Result<Option<Lease>> {

@@ -3,6 +3,7 @@
 //! Blocks are written in the order in which they arrive, and none before its hash has been checked.
 
 use crate::hash_queue::verify_all;
+use crate::kubo::dial::DialTarget;
 use crate::{Block, Durability, Ipfs, Lease};
 use futures::future::try_join;
 use futures::stream::{BoxStream, TryStreamExt as _};
@@ -10,6 +11,7 @@ use pinfold_base::budget::{Priority, BUDGET};
 use pinfold_base::error::Result;
 use pinfold_base::runtime::boxed;
 use pinfold_base::{meter, runtime};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 /// Batches that are being hashed or written while the next one arrives, if the memory budget has room.
@@ -37,11 +39,17 @@ impl FlushInterval {
     }
 }
 
+/// The board of a lower cluster that has taken an upload's first blocks. The others must go there too: a board that has only
+/// some of them cannot tell which pin they belong to, and would collect them.
+#[derive(Default)]
+pub struct UploadSite(pub(crate) OnceLock<DialTarget>);
+
 /// Writes an upload's batches, which are durable only when [`UploadWriter::finish`] has returned.
 pub struct UploadWriter<'a> {
     ipfs: &'a dyn Ipfs,
     /// `None` for Kubo, where every put is durable by itself.
     lease: Option<&'a Lease>,
+    site: Option<&'a UploadSite>,
     interval: FlushInterval,
     unflushed: usize,
     blocks: u64,
@@ -49,7 +57,19 @@ pub struct UploadWriter<'a> {
 
 impl<'a> UploadWriter<'a> {
     pub fn new(ipfs: &'a dyn Ipfs, lease: Option<&'a Lease>) -> Self {
-        UploadWriter { ipfs, lease, interval: FlushInterval(FlushInterval::FIRST), unflushed: 0, blocks: 0 }
+        UploadWriter {
+            ipfs,
+            lease,
+            site: None,
+            interval: FlushInterval(FlushInterval::FIRST),
+            unflushed: 0,
+            blocks: 0,
+        }
+    }
+
+    /// For an external daemon.
+    pub fn at(ipfs: &'a dyn Ipfs, site: &'a UploadSite) -> Self {
+        UploadWriter { site: Some(site), ..UploadWriter::new(ipfs, None) }
     }
 
     #[boxed]
@@ -64,6 +84,9 @@ impl<'a> UploadWriter<'a> {
     }
 
     async fn put(&mut self, blocks: Vec<Block>, bytes: usize) -> Result<()> {
+        if let Some(site) = self.site {
+            return self.ipfs.put_blocks_at(site, blocks).await;
+        }
         let Some(lease) = self.lease else { return self.ipfs.put_blocks(blocks).await };
         self.unflushed += bytes;
         let is_due = self.unflushed >= self.interval.0;

@@ -77,12 +77,10 @@ impl Files {
         let is_releasing = !self.tree.is_empty(DISCARDED)?
             || self.tree.note(LeaderNote::Review)?.is_some()
             || !unsettled(&self.tree)?.is_empty();
-        let board = pressure.iter().find(|(_, checks)| **checks >= FULL_CHECKS).map(|(board, _)| *board);
-        let Some(board) = board.filter(|_| !is_releasing) else { return Ok(()) };
-        // Wait for running uploads: if one fails, its space is freed anyway.
-        if self.service.is_receiving(board).await {
+        if is_releasing {
             return Ok(());
         }
+        let Some(board) = self.next_full_board(pressure).await else { return Ok(()) };
         pressure.remove(&board);
         // A garbage collection alone may free enough.
         if !self.service.pins.reclaim(board).await? {
@@ -104,6 +102,16 @@ impl Files {
             Box::pin(self.drop_copies(board, Vec::from_iter(plan.copies))).await?;
         }
         Ok(())
+    }
+
+    /// Passes over boards with running uploads: if one fails, its space is freed anyway.
+    async fn next_full_board(&self, pressure: &SpacePressure) -> Option<PeerId> {
+        for (board, checks) in pressure {
+            if *checks >= FULL_CHECKS && !self.service.is_receiving(*board).await {
+                return Some(*board);
+            }
+        }
+        None
     }
 
     async fn drop_copies(&self, board: PeerId, pins: Vec<Cid>) -> Result<()> {

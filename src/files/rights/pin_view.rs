@@ -353,7 +353,7 @@ impl PinView {
     }
 
     pub async fn release_upload_holds(&self, tokens: Vec<u64>) -> Result<UploadHolds> {
-        Ok(self.changing()?.release_upload_holds(tokens).await)
+        self.changing()?.release_upload_holds(tokens).await
     }
 
     /// For each board in turn: the CIDs that it has removed, in at least one batch, and then its error if it

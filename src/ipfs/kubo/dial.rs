@@ -130,6 +130,17 @@ impl Dialer {
         Err(Error::unavailable(format!("{}; is it running?", failures.join("; "))))
     }
 
+    /// Connects to the board that has the earlier blocks of an upload.
+    pub(super) async fn connect_to(&self, target: &DialTarget) -> Result<Box<dyn Socket>> {
+        runtime::timeout(CONNECT_TIMEOUT, "a connection", self.open(target)).await.map_err(|error| {
+            self.report_failure(target);
+            Error::unavailable(format!(
+                "the IPFS daemon at {} has the first part of this upload, but does not answer ({error}): add it again",
+                target.shown
+            ))
+        })
+    }
+
     async fn open(&self, target: &DialTarget) -> Result<Box<dyn Socket>> {
         let why = |error: io::Error| {
             Error::unavailable(match error.kind() {

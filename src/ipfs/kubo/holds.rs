@@ -16,6 +16,9 @@ pub struct UploadHolds {
     /// Whether all boards that run have this feature.
     #[serde(rename = "IsOnAllBoards")]
     pub is_on_all_boards: bool,
+    /// Whether the board that answers has all blocks that these holds protect.
+    #[serde(rename = "IsOnlyHere")]
+    pub is_only_here: bool,
 }
 
 impl Kubo {

@@ -117,18 +117,20 @@ impl Client {
     /// Calls `/api/v0/<path>` and waits at most `limit` for the response headers. A status other than 200
     /// becomes an error with the daemon's message.
     pub(super) async fn call(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
-        self.call_with(path, None, limit).await
+        self.wait_for_turn().await?;
+        self.send(path, None, None, limit, true).await?.checked(limit).await
     }
 
-    /// The same with a body: its content type and bytes.
-    pub(super) async fn call_with(
+    /// The same with a body: its content type and bytes. With `only`, no other address is tried.
+    pub(super) async fn put(
         self: &Arc<Self>,
         path: &str,
-        body: Option<(String, Bytes)>,
+        body: (String, Bytes),
+        only: Option<&DialTarget>,
         limit: Duration,
     ) -> Result<Reply> {
         self.wait_for_turn().await?;
-        self.send(path, body, limit, true).await?.checked(limit).await
+        self.send(path, Some(body), only, limit, true).await?.checked(limit).await
     }
 
     /// Like [`Client::call`], but `None` if the daemon does not have the command.
@@ -138,7 +140,7 @@ impl Client {
         limit: Duration,
     ) -> Result<Option<Reply>> {
         self.wait_for_turn().await?;
-        let reply = self.send(path, None, limit, true).await?;
+        let reply = self.send(path, None, None, limit, true).await?;
         if reply.response.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
@@ -149,19 +151,20 @@ impl Client {
     /// or pins of unavailable content would starve all other calls. The caller must limit concurrency.
     pub(super) async fn call_long(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
         self.wait_for_turn().await?;
-        self.send(path, None, limit, false).await?.checked(limit).await
+        self.send(path, None, None, limit, false).await?.checked(limit).await
     }
 
     async fn send(
         self: &Arc<Self>,
         path: &str,
         body: Option<(String, Bytes)>,
+        only: Option<&DialTarget>,
         limit: Duration,
         needs_slot: bool,
     ) -> Result<Reply> {
         let work = async {
             let slot = if needs_slot { Some(self.slots.clone().acquire_arc().await) } else { None };
-            let (response, connection) = self.exchange(path, body.as_ref()).await?;
+            let (response, connection) = self.exchange(path, body.as_ref(), only).await?;
             Ok::<_, Error>(Reply {
                 client: self.clone(),
                 path: path.to_string(),
@@ -192,7 +195,7 @@ impl Client {
             }
             None => {
                 // Fail over after a timeout too: another address may still answer.
-                self.dialer.report_failure(self.dialer.current());
+                self.dialer.report_failure(only.unwrap_or_else(|| self.dialer.current()));
                 Err(self.silent(path, limit))
             }
         }
@@ -244,14 +247,17 @@ impl Client {
         &self,
         path: &str,
         body: Option<&(String, Bytes)>,
+        only: Option<&DialTarget>,
     ) -> Result<(Response<Incoming>, Connection)> {
-        let kept = self.idle.checkout().await;
+        // After a failover, the pool may have connections to two boards, which have different blocks.
+        let wanted = only.unwrap_or_else(|| self.dialer.current());
+        let kept = self.idle.checkout().await.filter(|kept| kept.target == *wanted);
         // All calls are idempotent. Allow one retry for a pooled connection that the daemon has just closed,
         // and one for each alternative address.
         let mut retries = usize::from(kept.is_some()) + self.dialer.len() - 1;
         let mut connection = match kept {
             Some(connection) => connection,
-            None => self.connect().await?,
+            None => self.connect(only).await?,
         };
         loop {
             match connection.sender.send_request(self.request(&connection.target, path, body)?).await {
@@ -259,7 +265,7 @@ impl Client {
                 Err(error) if retries > 0 => {
                     log::trace!(target: "ipfshttp", "a connection was closed: {error}");
                     retries -= 1;
-                    connection = self.connect().await?;
+                    connection = self.connect(only).await?;
                 }
                 Err(error) => {
                     self.dialer.report_failure(&connection.target);
@@ -319,8 +325,11 @@ impl Client {
         ))
     }
 
-    pub(super) async fn connect(&self) -> Result<Connection> {
-        let (socket, target) = self.dialer.connect().await?;
+    pub(super) async fn connect(&self, only: Option<&DialTarget>) -> Result<Connection> {
+        let (socket, target) = match only {
+            Some(target) => (self.dialer.connect_to(target).await?, target),
+            None => self.dialer.connect().await?,
+        };
         let mut builder = http1::Builder::new();
         builder.max_buf_size(READ_BUFFER).max_headers(MAX_HEADERS);
         Connection::open(&builder, socket, target).await.map_err(|e| self.broken("the handshake", &e))
@@ -349,6 +358,11 @@ impl Reply {
     /// Whether the IPFS proxy of a cluster answers, pinfold's or ipfs-cluster's.
     pub(super) fn is_from_cluster(&self) -> bool {
         self.cluster_agent().is_some()
+    }
+
+    /// The configured address that has answered.
+    pub(super) fn target(&self) -> &DialTarget {
+        &self.connection.target
     }
 
     fn cluster_agent(&self) -> Option<&HeaderValue> {

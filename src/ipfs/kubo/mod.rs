@@ -56,7 +56,7 @@ use crate::stall::{INCOMPLETE_IN_KUBO, NO_PROVIDER};
 use crate::unixfs::{self, hash, BlockGetter};
 use crate::{
     Availability, Block, DamageSender, Ipfs, IpfsId, IpfsPin, LocalPinOutcome, NodeRun, OnMissingBlock,
-    PinProgress, PinTask, RepoFacts, RepoStat, StoredDag,
+    PinProgress, PinTask, RepoFacts, RepoStat, StoredDag, UploadSite,
 };
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
@@ -326,14 +326,18 @@ impl Kubo {
         }
     }
 
-    async fn send_blocks(&self, blocks: &[Block]) -> Result<()> {
+    async fn send_blocks(&self, site: &UploadSite, blocks: &[Block]) -> Result<()> {
         for batch in upload::batches(blocks) {
             let (kind, body) = upload::multipart(batch.blocks)?;
             // Kubo keeps blocks by their hash alone, so the codec does not matter and `raw` is never refused.
             let path =
                 format!("block/put?cid-codec=raw&{}&pin=false&allow-big-block=true", batch.hash_options()?);
             let limit = self.config.ipfs_request_timeout;
-            let mut lines = self.client.call_with(&path, Some((kind, body)), limit).await?.lines();
+            let reply = self.client.put(&path, (kind, body), site.0.get(), limit).await?;
+            if reply.is_from_cluster() {
+                site.0.get_or_init(|| reply.target().clone());
+            }
+            let mut lines = reply.lines();
             for block in batch.blocks {
                 let stored = lines.next::<answers::BlockLine>(limit).await?;
                 if stored.as_ref().and_then(answers::BlockLine::cid).map(|c| *c.hash())
@@ -572,11 +576,15 @@ impl Ipfs for Kubo {
     }
 
     async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()> {
+        self.put_blocks_at(&UploadSite::default(), blocks).await
+    }
+
+    async fn put_blocks_at(&self, site: &UploadSite, blocks: Vec<Block>) -> Result<()> {
         let blocks = verify_all(blocks).await?;
         self.must_have_room().await?;
         self.space.take(blocks.iter().map(|block| block.data.len() as u64).sum());
-        self.send_blocks(&blocks).await?;
-        self.send_blocks(&self.drop_damaged_among(&blocks).await?).await
+        self.send_blocks(site, &blocks).await?;
+        self.send_blocks(site, &self.drop_damaged_among(&blocks).await?).await
     }
 
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes> {

@@ -41,7 +41,7 @@ impl RestartWatcher {
         let mut kept = self.0.lock().await;
         *kept = None;
         let asked = runtime::timeout(ID_TIMEOUT, "", async {
-            let mut connection = client.connect().await?;
+            let mut connection = client.connect(None).await?;
             let id = id(client, &mut connection).await?;
             // Missing or forbidden metrics do not mean that the daemon is down.
             let started = started(client, &mut connection).await.unwrap_or_default();

@@ -10,7 +10,7 @@ use crate::rpc::cid_of;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_ipfs::{LocalPinOutcome, OnMissingBlock};
 use pinfold_state::store::changes::ChangeMark;
@@ -37,10 +37,9 @@ impl PinService {
                 if self.local.ipfs.is_cluster() { self.release_lower_holds().await } else { Ok(()) };
             failures = if attempt.is_ok() { 0 } else { failures.saturating_add(1) };
             if let Err(error) = attempt {
-                // The tracker reports a lower cluster that does not answer.
-                let is_news = failures % WARN_EVERY == WARN_AFTER && error.kind() != Kind::Unavailable;
+                let is_news = failures % WARN_EVERY == WARN_AFTER;
                 let level = if is_news { log::Level::Warn } else { log::Level::Debug };
-                log::log!(target: "cluster", level, "the upload hold in the lower cluster stays: {error}");
+                log::log!(target: "cluster", level, "cannot release upload holds in the lower cluster: {error}");
                 // An attempt may have read all pins.
                 runtime::sleep(began.elapsed()).await;
             }
@@ -53,6 +52,16 @@ impl PinService {
         }
     }
 
+    /// Call it for the blocks of each upload. Adding content again need not change its pin, which the lower cluster may
+    /// have lost.
+    pub fn note_uploaded<'a>(&self, blocks: impl IntoIterator<Item = &'a Cid>) {
+        if self.local.ipfs.is_cluster() {
+            for cid in blocks.into_iter().filter(|cid| !matches!(self.local.find(cid), Ok(None))) {
+                self.local.state.touch_pin(&cid.to_bytes());
+            }
+        }
+    }
+
     /// Whether every board of a lower cluster protects this peer's uploads from its own collections.
     pub(super) async fn lower_cluster_holds_uploads(&self) -> bool {
         let ipfs = &self.local.ipfs;
@@ -61,20 +70,29 @@ impl PinService {
 
     pub(super) async fn release_lower_holds(&self) -> Result<()> {
         let mut recorded_until = self.recorded_until.lock().await;
-        let tokens = self.local.ipfs.release_upload_holds(&[]).await?.tokens;
-        if tokens.is_empty() || self.uploads.has_uploads() || self.has_upload_hold().await? {
+        let holds = self.local.ipfs.release_upload_holds(&[]).await?;
+        if holds.tokens.is_empty() {
             return Ok(());
         }
-        // An upload from before a restart may have been committed without this peer.
-        if recorded_until.is_none() {
+        let is_busy = self.uploads.has_uploads() || self.has_upload_hold().await?;
+        // Without a majority, an upload stays undecided, and the log should say so. One from before a restart may have
+        // been committed without this peer.
+        if is_busy || recorded_until.is_none() {
             self.local.catch_up().await?;
         }
-        *recorded_until = self.record_pins_since(*recorded_until).await?;
-        self.local.ipfs.release_upload_holds(&tokens).await.map(drop)
+        if is_busy {
+            return Ok(());
+        }
+        *recorded_until = self.record_pins_since(*recorded_until, holds.is_only_here).await?;
+        self.local.ipfs.release_upload_holds(&holds.tokens).await.map(drop)
     }
 
     /// Makes sure that the lower cluster would not collect the last copy of a pin that has changed. Returns the next mark.
-    async fn record_pins_since(&self, mark: Option<ChangeMark>) -> Result<Option<ChangeMark>> {
+    async fn record_pins_since(
+        &self,
+        mark: Option<ChangeMark>,
+        is_held_only_here: bool,
+    ) -> Result<Option<ChangeMark>> {
         let (now, changed) = self.local.state.pin_changes(mark).map(|found| (found.now, found.keys)).unzip();
         let changed = changed.flatten();
         // One listing is cheaper than a question about each pin.
@@ -85,10 +103,19 @@ impl PinService {
         let mut pages =
             changed.map_or_else(|| self.local.pages_of_pins(PAGE, |pins| pins), |keys| self.pages_of(keys));
         let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
+        let mut has_absent_pins = false;
         while let Some(pins) = pages.try_next().await? {
             let checks = stream::iter(pins).map(|pin| self.unless_kept_below(pin, is_compared));
             let found: Vec<_> = checks.buffer_unordered(PINS_AT_ONCE).try_collect().await?;
-            let cids = Vec::from_iter(found.into_iter().flatten());
+            let mut cids = Vec::new();
+            for cid in found.into_iter().flatten() {
+                // A refused pin of other content must not keep a full board from collecting.
+                if is_held_only_here && !self.placement.has_part_of(cid).await? {
+                    has_absent_pins = true;
+                } else {
+                    cids.push(cid);
+                }
+            }
             let releasable = guard.releasable(&cids).await?;
             if let Some(cid) = cids.iter().find(|cid| !releasable.contains(cid)) {
                 return Err(Error::conflict(format!(
@@ -97,7 +124,14 @@ impl PinService {
                 )));
             }
         }
-        Ok(now)
+        if !has_absent_pins {
+            return Ok(now);
+        }
+        if !self.local.ipfs.release_upload_holds(&[]).await?.is_only_here {
+            return Err(Error::unavailable("another board of that cluster has answered about its blocks"));
+        }
+        // Those pins still count for the hold of a board that is off now.
+        Ok(mark)
     }
 
     fn pages_of(&self, keys: BTreeSet<Vec<u8>>) -> BoxStream<'static, Result<Vec<Pin>>> {

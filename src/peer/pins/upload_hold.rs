@@ -112,16 +112,31 @@ impl PinService {
     }
 
     /// Releases the holds with these tokens on all boards that answer, and returns the other holds.
+    ///
+    /// # Errors
+    /// If there are other holds, but no majority.
     #[boxed]
-    pub async fn release_upload_holds(&self, tokens: Vec<u64>) -> UploadHolds {
-        let asked =
-            self.metrics.alive().into_iter().map(|board| self.local.rpc.ask(board, &RELEASE, &tokens));
-        let answers = futures::future::join_all(asked).await;
+    pub async fn release_upload_holds(&self, tokens: Vec<u64>) -> Result<UploadHolds> {
+        let boards = self.metrics.alive();
+        let answers = futures::future::join_all(
+            boards.iter().map(|board| self.local.rpc.ask(*board, &RELEASE, &tokens)),
+        )
+        .await;
         let is_outdated = |answer: &Result<_>| answer.as_ref().is_err_and(|error| RELEASE.is_unknown(error));
-        UploadHolds {
+        let is_held_elsewhere = boards
+            .iter()
+            .zip(&answers)
+            .any(|(board, answer)| *board != self.local.me && matches!(answer, Ok(Some(_))));
+        let holds = UploadHolds {
             is_on_all_boards: !answers.iter().any(is_outdated),
+            is_only_here: !is_held_elsewhere && !self.local.ipfs.is_cluster(),
             tokens: answers.into_iter().filter_map(|answer| answer.ok().flatten()).collect(),
+        };
+        // The caller asks about pins next, and must not see one whose unpin waits for a majority.
+        if !holds.tokens.is_empty() {
+            self.local.catch_up().await?;
         }
+        Ok(holds)
     }
 
     async fn release_own_hold(&self, tokens: Vec<u64>) -> Result<Option<u64>> {

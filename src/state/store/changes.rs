@@ -32,15 +32,20 @@ pub(super) struct ChangeLog {
 
 impl ChangeLog {
     pub fn note(&mut self, batch: &WriteBatch) {
-        let Some(end) = &mut self.end else { return };
         for (table, key, _) in &batch.writes {
-            // No CID is longer.
-            let (Table::Pins | Table::Local, Ok(length)) = (table, u8::try_from(key.len())) else { continue };
-            self.keys.drain(..(self.keys.len() + 1 + key.len()).saturating_sub(MAX_BYTES));
-            self.keys.push_back(length);
-            self.keys.extend(key);
-            end.position += 1 + u64::from(length);
+            if matches!(table, Table::Pins | Table::Local) {
+                self.note_key(key);
+            }
         }
+    }
+
+    pub fn note_key(&mut self, key: &[u8]) {
+        // No CID is longer.
+        let (Some(end), Ok(length)) = (&mut self.end, u8::try_from(key.len())) else { return };
+        self.keys.drain(..(self.keys.len() + 1 + key.len()).saturating_sub(MAX_BYTES));
+        self.keys.push_back(length);
+        self.keys.extend(key);
+        end.position += 1 + u64::from(length);
     }
 
     pub fn since(&mut self, mark: Option<ChangeMark>) -> PinChanges {

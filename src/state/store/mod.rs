@@ -138,6 +138,8 @@ pub trait StateStore: Send + Sync + 'static {
     fn pin_changes(&self, _mark: Option<changes::ChangeMark>) -> Option<changes::PinChanges> {
         None
     }
+    /// Makes [`StateStore::pin_changes`] list a pin although none of its rows is written.
+    fn touch_pin(&self, _key: &[u8]) {}
     /// The applied mark that reads see.
     fn applied(&self) -> Applied;
     /// The applied mark that would survive a power cut now.

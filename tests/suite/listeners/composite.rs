@@ -6,6 +6,7 @@ use crate::support;
 
 use pinfold_ipfs::unixfs::hash;
 use serde_json::Value;
+use std::io::Write as _;
 use std::process::Stdio;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
@@ -545,4 +546,92 @@ fn adding_again_what_was_unpinned_below_is_safe_while_the_upper_queue_is_busy() 
         }
         assert!(again.join().unwrap(), "the upload was collected");
     });
+}
+
+#[test]
+fn a_file_that_was_unpinned_below_is_pinned_there_again_when_its_bytes_are_uploaded() {
+    let lower = Cluster::of(1);
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let upload = |name: &str, content: &str| {
+        let cid = top.put(name, content);
+        support::files::becomes(false, || has_upload_hold(below));
+        cid
+    };
+    let cid = upload("first", "the same bytes");
+    top.wait_status(&cid, "pinned", 1);
+    // From here on, the upper peer has no other reason to ask about that pin.
+    upload("other", "other bytes");
+    below.runs(&format!("pin rm {cid}; ipfs gc"));
+    upload("first", "the same bytes");
+    below.does(&["ipfs", "gc"]);
+    assert!(below.stores(&cid));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upload_fails_if_the_lower_board_with_its_first_part_dies() {
+    let Some(_) = support::kubo::needed() else { return };
+    let mut lower = Cluster::of(3);
+    let upper = above(&[&lower]);
+    let mut add = support::proxied::ipfs(&upper.peers[0], &["add", "-Q"]);
+    let mut add = add.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("ipfs starts");
+    let mut input = add.stdin.take().expect("piped");
+    let part = |seed: u32| Vec::from_iter((0..2_000_000).flat_map(|n: u32| (n + (seed << 24)).to_le_bytes()));
+    input.write_all(&part(1)).expect("sent");
+    support::files::becomes(true, || lower.peers[0].stored().len() > 16);
+    lower.peers[0].kill();
+    // The upload may fail before it has read all of this.
+    let _ = input.write_all(&part(2));
+    drop(input);
+    assert!(!add.wait().expect("ended").success());
+    upper.peers[0].wait_status(ipfs_fed(&upper.peers[0], &["add", "-Q"], b"again").trim(), "pinned", 1);
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_unpin_that_the_lower_cluster_commits_late_does_not_cost_the_next_upload() {
+    let Some(_) = support::kubo::needed() else { return };
+    let mut lower = Cluster::of(2);
+    let (leader, follower) = (lower.leader(), 1 - lower.leader());
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(&lower.peers[leader])]));
+    let top = &upper.peers[0];
+    let add = || ipfs_fed(top, &["add", "-Q"], b"added twice").trim().to_owned();
+    let cid = add();
+    top.wait_status(&cid, "pinned", 1);
+    support::files::becomes(false, || has_upload_hold(&lower.peers[leader]));
+
+    lower.peers[follower].kill();
+    top.does(&["pin", "rm", "--no-status", &cid]);
+    top.wait_status(&cid, "unpin_error", 1);
+    add();
+    let releases = |board: &Peer| board.log().matches("repo/release").count();
+    let before = releases(&lower.peers[leader]);
+    support::files::becomes(true, || releases(&lower.peers[leader]) > before + 1);
+    lower.peers[follower].start(&["daemon"]);
+    support::files::becomes(false, || has_upload_hold(&lower.peers[leader]));
+    lower.peers[leader].does(&["ipfs", "gc"]);
+    assert!(lower.peers[leader].stores(&cid));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_refused_pin_of_content_that_nobody_has_keeps_no_upload_hold() {
+    let Some(_) = support::kubo::needed() else { return };
+    // A lone board refuses each pin for which it wants two copies.
+    let lower = Cluster::with(1, |_, config| {
+        config["cluster"]["replication_factor_min"] = 2.into();
+        config["cluster"]["replication_factor_max"] = 2.into();
+    });
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    top.does(&["pin", "add", "--no-status", &cid_of(1)]);
+    top.wait_status(&cid_of(1), "pin_error", 1);
+    ipfs_fed(top, &["add", "-Q", "--pin=false"], b"garbage");
+    support::files::becomes(false, || has_upload_hold(below));
+
+    let cid = ipfs_fed(top, &["add", "-Q"], b"the only copy");
+    support::files::becomes(true, || top.log().contains(&format!("has no pin of {}", cid.trim())));
+    below.does(&["ipfs", "gc"]);
+    assert!(below.stores(cid.trim()));
 }

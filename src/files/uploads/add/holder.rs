@@ -21,18 +21,19 @@ use super::STORE_TIMEOUT;
 use crate::compat;
 use crate::FileService;
 use bytes::Bytes;
-use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed, Backoff};
 use pinfold_base::types::Shortfall;
-use pinfold_ipfs::{Block, Ipfs, Lease, UploadWriter};
+use pinfold_ipfs::{Block, Ipfs, Lease, UploadSite, UploadWriter};
 use pinfold_net::rpc::{Bidirectional, Call, Method};
 use pinfold_peer::pins::UploadGuard;
 use pinfold_peer::rpc::{self, cid_of, Handlers, NextItem};
 use pinfold_peer::PEER_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use std::future::ready;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -81,7 +82,7 @@ pub(crate) enum GcGuard {
     /// The lease of an embedded node.
     Lease(Lease),
     /// Kubo has no leases, so this lock stops this peer from starting a collection.
-    Turn(#[allow(dead_code, reason = "held, not read")] UploadGuard),
+    Turn(#[allow(dead_code, reason = "held, not read")] UploadGuard, UploadSite),
 }
 
 /// The importer's handle that keeps durable blocks on one holder until they are pinned.
@@ -134,7 +135,7 @@ impl GcGuard {
         if let Some(lease) = service.local.ipfs.lease().await? {
             return Ok(GcGuard::Lease(lease));
         }
-        service.pins.uploads.hold_collections().map(GcGuard::Turn)
+        service.pins.uploads.hold_collections().map(|turn| GcGuard::Turn(turn, UploadSite::default()))
     }
 
     fn is_over(&self) -> bool {
@@ -142,7 +143,10 @@ impl GcGuard {
     }
 
     pub(crate) fn writer<'a>(&'a self, ipfs: &'a dyn Ipfs) -> UploadWriter<'a> {
-        UploadWriter::new(ipfs, if let GcGuard::Lease(lease) = self { Some(lease) } else { None })
+        match self {
+            GcGuard::Lease(lease) => UploadWriter::new(ipfs, Some(lease)),
+            GcGuard::Turn(_, site) => UploadWriter::at(ipfs, site),
+        }
     }
 }
 
@@ -187,13 +191,18 @@ pub(super) async fn store_locally(
     let _receiving = service.receiving.clone();
     let hold = GcGuard::begin(&service).await?;
     let _ = accept.try_send(());
+    let batches = batches.inspect(|batch| service.pins.note_uploaded(batch.iter().map(|block| &block.cid)));
     store_all(&*service.local.ipfs, &hold, batches).await?;
     Ok(HolderGuard::Here(Some(hold)))
 }
 
-pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &GcGuard, batches: Batches) -> Result<()> {
-    let mut writer = hold.writer(ipfs);
-    while let Ok(batch) = batches.recv().await {
+pub(super) async fn store_all(
+    ipfs: &dyn Ipfs,
+    hold: &GcGuard,
+    batches: impl Stream<Item = Arc<Vec<Block>>>,
+) -> Result<()> {
+    let (mut writer, mut batches) = (hold.writer(ipfs), pin!(batches));
+    while let Some(batch) = batches.next().await {
         writer.write(batch.to_vec()).await?;
     }
     writer.finish().await.map(drop)
@@ -400,7 +409,9 @@ fn incoming_batches<'a>(
                 return Ok(None);
             }
         };
-        Ok(Some((batch.into_blocks()?, (call, last))))
+        let blocks = batch.into_blocks()?;
+        service.pins.note_uploaded(blocks.iter().map(|block| &block.cid));
+        Ok(Some((blocks, (call, last))))
     });
     batches.try_filter(|blocks| ready(!blocks.is_empty())).boxed()
 }

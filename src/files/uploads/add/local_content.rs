@@ -21,6 +21,7 @@ impl FileService {
         uploaded: PinMode,
     ) -> Result<Option<Shortfall>> {
         self.local.check_writable()?;
+        self.pins.note_uploaded([&cid]);
         let mut options = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
         let mode = self.check_kubo_has(&cid, uploaded).await?;
         if self.local.holder_ids().len() < 2 {

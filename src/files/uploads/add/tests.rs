@@ -33,7 +33,8 @@ fn board() -> Board {
 
 fn stores_on(board: Board, node: &ScriptedNode) -> Holder {
     let (node, turn) = (node.clone(), pinfold_peer::pins::UploadLock::default());
-    let hold = GcGuard::Turn(turn.hold_collections().expect("nobody collects"));
+    let hold =
+        GcGuard::Turn(turn.hold_collections().expect("nobody collects"), pinfold_ipfs::UploadSite::default());
     Holder::start(board, |incoming, accept| async move {
         let _ = accept.try_send(());
         store_all(&node, &hold, incoming).await?;

@@ -207,6 +207,10 @@ impl StateStore for LmdbState {
         Some(self.shared.write().changes.since(mark))
     }
 
+    fn touch_pin(&self, key: &[u8]) {
+        self.shared.write().changes.note_key(key);
+    }
+
     fn write(&self, batch: WriteBatch) -> Result<()> {
         let waiting = {
             let mut shared = self.shared.write();
