@@ -8,7 +8,7 @@ use crate::{Block, Durability, Ipfs, Lease};
 use futures::future::try_join;
 use futures::stream::{BoxStream, TryStreamExt as _};
 use pinfold_base::budget::{Priority, BUDGET};
-use pinfold_base::error::Result;
+use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_base::{meter, runtime};
 use std::sync::OnceLock;
@@ -42,7 +42,22 @@ impl FlushInterval {
 /// The board of a lower cluster that has taken an upload's first blocks. The others must go there too: a board that has only
 /// some of them cannot tell which pin they belong to, and would collect them.
 #[derive(Default)]
-pub struct UploadSite(pub(crate) OnceLock<DialTarget>);
+pub struct UploadSite {
+    pub(crate) address: OnceLock<DialTarget>,
+    /// One address can lead to several boards, as through a proxy that fails over.
+    board: OnceLock<Vec<u8>>,
+}
+
+impl UploadSite {
+    pub(crate) fn check_board(&self, board: &[u8]) -> Result<()> {
+        if self.board.get_or_init(|| board.to_vec()) == board {
+            return Ok(());
+        }
+        Err(Error::unavailable(
+            "another board of the lower cluster has taken over in the middle of this upload: add it again",
+        ))
+    }
+}
 
 /// Writes an upload's batches, which are durable only when [`UploadWriter::finish`] has returned.
 pub struct UploadWriter<'a> {

@@ -61,7 +61,7 @@ use pinfold_cluster::Cluster;
 use pinfold_config::{reach, HttpListener, IpfsProxyConfig, IpfsSection};
 use pinfold_files::Files;
 use pinfold_ipfs::kubo::dial::Dialer;
-use pinfold_ipfs::kubo::{COMPOSITE, HOLD};
+use pinfold_ipfs::kubo::{COMPOSITE, HELD_BY, HOLD};
 use std::sync::Arc;
 
 /// The `Server` header of responses to intercepted requests.
@@ -139,6 +139,12 @@ enum InterceptedCall {
     BlockPut,
     DagPut,
     DagImport,
+}
+
+impl InterceptedCall {
+    fn is_put(self) -> bool {
+        matches!(self, Self::BlockPut | Self::DagPut | Self::DagImport)
+    }
 }
 
 /// Identifies an intercepted call and the argument in its path; `None` for any other request. Kubo's commands
@@ -251,7 +257,11 @@ impl Proxy {
         let done = match ProxyCall::new(argument, parts, body) {
             Ok(mut call) => {
                 call.composite |= self.only_held_pins;
-                Box::pin(self.intercepted(verb, call)).await
+                if verb.is_put() && call.parts.headers.contains_key(HOLD) {
+                    Box::pin(self.held_put(verb, call)).await
+                } else {
+                    Box::pin(self.intercepted(verb, call)).await
+                }
             }
             Err(error) => Err(error),
         };
@@ -285,14 +295,19 @@ impl Proxy {
         files.ipfs_for(&texts).await.map(drop)
     }
 
+    /// Stores blocks for an upper cluster, under an upload hold.
+    async fn held_put(&self, verb: InterceptedCall, call: ProxyCall) -> Result<Response> {
+        self.files(&call).pins()?.renew_upload_hold().await?;
+        let mut response = Box::pin(self.intercepted(verb, call)).await?;
+        if let Ok(me) = HeaderValue::try_from(self.cluster.local().me().to_string()) {
+            response.headers_mut().entry(HELD_BY).or_insert(me);
+        }
+        Ok(response)
+    }
+
     async fn intercepted(&self, verb: InterceptedCall, mut call: ProxyCall) -> Result<Response> {
         if matches!(verb, InterceptedCall::PinAdd | InterceptedCall::PinRm) {
             call.take_piped().await?;
-        }
-        let is_put =
-            matches!(verb, InterceptedCall::BlockPut | InterceptedCall::DagPut | InterceptedCall::DagImport);
-        if is_put && call.parts.headers.contains_key(HOLD) {
-            self.files(&call).pins()?.renew_upload_hold().await?;
         }
         match verb {
             InterceptedCall::PinAdd => self.pin_add(&call).await,

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// Asks a pinfold proxy to keep the blocks of a request until its hold is released. Kubo ignores this header.
 pub const HOLD: &str = "x-pinfold-hold";
+/// In the answer to such a request: the peer id of the board at the bottom, which has stored the blocks.
+pub const HELD_BY: &str = "x-pinfold-held-by";
 
 /// The answer to `repo/release`.
 #[derive(Default, Serialize, Deserialize)]

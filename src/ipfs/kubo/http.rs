@@ -8,7 +8,7 @@
 
 use super::dial::{DialTarget, Dialer};
 use super::errors::{self, name_of, quote, MAX_QUOTE};
-use super::holds::HOLD;
+use super::holds::{HELD_BY, HOLD};
 use super::pool::{self, ConnectionPool};
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
@@ -162,6 +162,8 @@ impl Client {
         limit: Duration,
         needs_slot: bool,
     ) -> Result<Reply> {
+        // By the time of a timeout, another call may have failed over.
+        let target = only.unwrap_or_else(|| self.target());
         let work = async {
             let slot = if needs_slot { Some(self.slots.clone().acquire_arc().await) } else { None };
             let (response, connection) = self.exchange(path, body.as_ref(), only).await?;
@@ -195,10 +197,19 @@ impl Client {
             }
             None => {
                 // Fail over after a timeout too: another address may still answer.
-                self.dialer.report_failure(only.unwrap_or_else(|| self.dialer.current()));
+                self.fail_over_from(target);
                 Err(self.silent(path, limit))
             }
         }
+    }
+
+    /// The address that the next call tries first.
+    pub(super) fn target(&self) -> &DialTarget {
+        self.dialer.current()
+    }
+
+    pub(super) fn fail_over_from(&self, target: &DialTarget) {
+        self.dialer.report_failure(target);
     }
 
     /// Resets the circuit breaker because the daemon has answered.
@@ -363,6 +374,10 @@ impl Reply {
     /// The configured address that has answered.
     pub(super) fn target(&self) -> &DialTarget {
         &self.connection.target
+    }
+
+    pub(super) fn held_by(&self) -> Option<&[u8]> {
+        self.response.headers().get(HELD_BY).map(HeaderValue::as_bytes)
     }
 
     fn cluster_agent(&self) -> Option<&HeaderValue> {

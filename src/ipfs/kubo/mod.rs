@@ -67,7 +67,7 @@ use bytes::Bytes;
 use cid::Cid;
 pub use errors::is_denied;
 use futures::stream::{self, BoxStream, StreamExt};
-pub use holds::{UploadHolds, HOLD};
+pub use holds::{UploadHolds, HELD_BY, HOLD};
 pub use http::COMPOSITE;
 use http::{arg, Client, JsonLines};
 use libp2p::{Multiaddr, PeerId};
@@ -333,10 +333,11 @@ impl Kubo {
             let path =
                 format!("block/put?cid-codec=raw&{}&pin=false&allow-big-block=true", batch.hash_options()?);
             let limit = self.config.ipfs_request_timeout;
-            let reply = self.client.put(&path, (kind, body), site.0.get(), limit).await?;
+            let reply = self.client.put(&path, (kind, body), site.address.get(), limit).await?;
             if reply.is_from_cluster() {
-                site.0.get_or_init(|| reply.target().clone());
+                site.address.get_or_init(|| reply.target().clone());
             }
+            reply.held_by().map_or(Ok(()), |board| site.check_board(board))?;
             let mut lines = reply.lines();
             for block in batch.blocks {
                 let stored = lines.next::<answers::BlockLine>(limit).await?;

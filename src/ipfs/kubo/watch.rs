@@ -40,6 +40,7 @@ impl RestartWatcher {
     pub(super) async fn current_run(&self, client: &Arc<Client>) -> Result<NodeRun> {
         let mut kept = self.0.lock().await;
         *kept = None;
+        let target = client.target();
         let asked = runtime::timeout(ID_TIMEOUT, "", async {
             let mut connection = client.connect(None).await?;
             let id = id(client, &mut connection).await?;
@@ -48,7 +49,10 @@ impl RestartWatcher {
             Ok((connection, NodeRun { id, started }))
         });
         let (connection, run) = asked.await.map_err(|error| match error.kind() {
-            Kind::Timeout => client.silent("id", ID_TIMEOUT),
+            Kind::Timeout => {
+                client.fail_over_from(target);
+                client.silent("id", ID_TIMEOUT)
+            }
             _ => error,
         })?;
         client.is_up();

@@ -574,18 +574,71 @@ fn an_upload_fails_if_the_lower_board_with_its_first_part_dies() {
     let Some(_) = support::kubo::needed() else { return };
     let mut lower = Cluster::of(3);
     let upper = above(&[&lower]);
-    let mut add = support::proxied::ipfs(&upper.peers[0], &["add", "-Q"]);
+    assert_upload_is_not_split(&upper.peers[0], &mut lower);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upload_fails_if_the_board_with_its_first_part_dies_two_levels_below() {
+    let Some(_) = support::kubo::needed() else { return };
+    let mut lower = Cluster::of(3);
+    let middle = above(&[&lower]);
+    let upper = above(&[&middle]);
+    assert_upload_is_not_split(&upper.peers[0], &mut lower);
+}
+
+fn assert_upload_is_not_split(top: &Peer, lower: &mut Cluster) {
+    let mut add = support::proxied::ipfs(top, &["add", "-Q"]);
     let mut add = add.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("ipfs starts");
     let mut input = add.stdin.take().expect("piped");
     let part = |seed: u32| Vec::from_iter((0..2_000_000).flat_map(|n: u32| (n + (seed << 24)).to_le_bytes()));
     input.write_all(&part(1)).expect("sent");
-    support::files::becomes(true, || lower.peers[0].stored().len() > 16);
+    // A put that is cut off would fail the upload anyway, so wait for a pause.
+    support::files::becomes(true, || {
+        let blocks = lower.peers[0].stored().len();
+        std::thread::sleep(Duration::from_millis(500));
+        blocks > 16 && blocks == lower.peers[0].stored().len()
+    });
     lower.peers[0].kill();
     // The upload may fail before it has read all of this.
     let _ = input.write_all(&part(2));
     drop(input);
     assert!(!add.wait().expect("ended").success());
-    upper.peers[0].wait_status(ipfs_fed(&upper.peers[0], &["add", "-Q"], b"again").trim(), "pinned", 1);
+    top.wait_status(ipfs_fed(top, &["add", "-Q"], b"again").trim(), "pinned", 1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn puts_work_while_the_proxy_and_the_connector_use_different_lower_boards() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = leaf(2, "lower");
+    let upper = Cluster::with(1, |_, config| {
+        behind(config, &[proxy_of(&lower.peers[1])]);
+        config["api"]["ipfsproxy"]["node_multiaddress"] = proxy_of(&lower.peers[0]).into();
+    });
+    let top = &upper.peers[0];
+    top.wait_status(&top.put("first", "shows that a cluster is below"), "pinned", 1);
+    for cid in upload_in_all_ways(&upper) {
+        top.wait_status(&cid, "pinned", 1);
+    }
+    support::files::becomes(false, || lower.peers.iter().any(has_upload_hold));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_upper_peer_leaves_a_lower_board_that_hangs() {
+    let lower = Cluster::of(3);
+    let upper = above(&[&lower]);
+    let top = &upper.peers[0];
+    top.wait_status(&top.put("before", "through the first board"), "pinned", 1);
+    lower.peers[0].signal("STOP");
+    let is_contacted = |board: &Peer| board.log().contains("/api/v0/id ");
+    // The board is probed every 30 seconds, and two probes have to time out.
+    wait_for("a failover", PATIENCE * 2, || {
+        is_contacted(&lower.peers[1]).then_some(()).ok_or("none".to_owned())
+    });
+    top.put("after", "through the second board");
+    lower.peers[0].signal("CONT");
 }
 
 #[test]

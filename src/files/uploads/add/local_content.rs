@@ -95,7 +95,8 @@ impl FileService {
     }
 
     fn uploaded_blocks(&self) -> Result<Arc<dyn BlockGetter>> {
-        let blocks = self.local.ipfs.block_reader(false)?;
+        // The proxy may have sent the blocks to another board of a lower cluster than the one that answers here.
+        let blocks = self.local.ipfs.block_reader(self.local.ipfs.is_cluster())?;
         Ok(if self.local.ipfs.embedded().is_some() { blocks } else { Arc::new(KuboBlocks(blocks)) })
     }
 
