@@ -166,7 +166,7 @@ impl Files {
 }
 
 /// Gives up on a block that nobody sends.
-struct TimeoutGetter(Arc<dyn BlockGetter>);
+pub(crate) struct TimeoutGetter(pub(crate) Arc<dyn BlockGetter>);
 
 #[async_trait]
 impl BlockGetter for TimeoutGetter {

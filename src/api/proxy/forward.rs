@@ -116,7 +116,10 @@ impl Upstream {
     /// Sends one request to the daemon; the answer's body streams.
     pub(super) async fn ask(&self, mut request: hyper::Request<ResponseBody>) -> Result<Response> {
         let path = request.uri().path().to_owned();
-        if let Some(mut kept) = self.idle.checkout().await {
+        // After a failover, the pool may have connections to two boards, and an upload must stay on one.
+        if let Some(mut kept) =
+            self.idle.checkout().await.filter(|kept| kept.target == *self.dialer.current())
+        {
             address(&mut request, &kept.target)?;
             match kept.sender.try_send_request(request).await {
                 Ok(response) => return Ok(self.passed_back(response, kept)),

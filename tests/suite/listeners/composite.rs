@@ -617,7 +617,6 @@ fn puts_work_while_the_proxy_and_the_connector_use_different_lower_boards() {
         config["api"]["ipfsproxy"]["node_multiaddress"] = proxy_of(&lower.peers[0]).into();
     });
     let top = &upper.peers[0];
-    top.wait_status(&top.put("first", "shows that a cluster is below"), "pinned", 1);
     for cid in upload_in_all_ways(&upper) {
         top.wait_status(&cid, "pinned", 1);
     }

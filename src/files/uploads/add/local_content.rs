@@ -1,6 +1,7 @@
 //! Pins what a client has put into the IPFS node of this peer, once as many boards have it as after any upload.
 
 use super::BlockUpload;
+use crate::dag::TimeoutGetter;
 use crate::FileService;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -96,7 +97,11 @@ impl FileService {
 
     fn uploaded_blocks(&self) -> Result<Arc<dyn BlockGetter>> {
         // The proxy may have sent the blocks to another board of a lower cluster than the one that answers here.
-        let blocks = self.local.ipfs.block_reader(self.local.ipfs.is_cluster())?;
+        let blocks = if self.local.ipfs.is_cluster() {
+            Arc::new(TimeoutGetter(self.local.ipfs.block_reader(true)?))
+        } else {
+            self.local.ipfs.block_reader(false)?
+        };
         Ok(if self.local.ipfs.embedded().is_some() { blocks } else { Arc::new(KuboBlocks(blocks)) })
     }
 
@@ -106,7 +111,13 @@ impl FileService {
         if self.local.ipfs.embedded().is_some() {
             return Ok(uploaded);
         }
-        let is_leaf = match self.uploaded_blocks()?.get(cid).await {
+        let mut root = self.uploaded_blocks()?.get(cid).await;
+        if root.as_ref().is_err_and(|error| error.kind() == Kind::NotFound) {
+            // A lower cluster shows itself only in its first answer to this call.
+            self.local.ipfs.pin_state(cid).await?;
+            root = self.uploaded_blocks()?.get(cid).await;
+        }
+        let is_leaf = match root {
             Err(error) if is_unsupported(&error) => false,
             block => links_of(cid, &block?).is_ok_and(|links| links.is_empty()),
         };
