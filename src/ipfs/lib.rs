@@ -38,7 +38,7 @@ pub use copy_dag::copy_dag;
 pub use damage::{Damage, DamageSender};
 pub use embedded::blocks::Durability;
 pub use embedded::{Lease, PendingWrite};
-pub use kubo::UploadHolds;
+pub use kubo::{HeldBlock, UploadHolds};
 pub use upload::{UploadSite, UploadWriter};
 pub use wanted::{FilePage, NotYetKnown, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 
@@ -270,6 +270,10 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Returns the holds that stay.
     async fn release_upload_holds(&self, _tokens: &[u64]) -> Result<UploadHolds> {
         Ok(UploadHolds::default())
+    }
+    /// Whether a block is under an upload hold in a lower cluster. `None` if the node has no holds.
+    async fn find_held_block(&self, _cid: &Cid) -> Result<Option<HeldBlock>> {
+        Ok(None)
     }
     /// Pins content only if it is fully stored, fetching nothing. Nodes that
     /// implement [`Ipfs::set_wanted_content`] do not need this.

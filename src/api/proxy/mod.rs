@@ -9,7 +9,7 @@
 //! | `pins`, `listing` | `pin/add`, `pin/rm`, `pin/update`; `pin/ls` |
 //! | `indirect` | which pinned folder contains something |
 //! | `add` | `add` |
-//! | `repo` | `repo/stat`, `repo/gc`, `repo/release` |
+//! | `repo` | `repo/stat`, `repo/gc`, `repo/release`, `repo/held` |
 //! | `put` | `block/put`, `dag/put` with `pin=true` |
 //! | `import` | `dag/import` into a daemon |
 //! | `transfers` | the memory and the rights of uploads and downloads |
@@ -136,6 +136,7 @@ enum InterceptedCall {
     RepoStat,
     RepoGc,
     RepoRelease,
+    RepoHeld,
     BlockPut,
     DagPut,
     DagImport,
@@ -163,6 +164,7 @@ fn verb(method: &Method, path: &str) -> Option<(InterceptedCall, Option<String>)
         ["repo", "stat"] => return Some((InterceptedCall::RepoStat, None)),
         ["repo", "gc"] => return Some((InterceptedCall::RepoGc, None)),
         ["repo", "release"] => return Some((InterceptedCall::RepoRelease, None)),
+        ["repo", "held"] => return Some((InterceptedCall::RepoHeld, None)),
         ["block", "put"] => return Some((InterceptedCall::BlockPut, None)),
         ["dag", "put"] => return Some((InterceptedCall::DagPut, None)),
         ["dag", "import"] => return Some((InterceptedCall::DagImport, None)),
@@ -318,6 +320,7 @@ impl Proxy {
             InterceptedCall::RepoStat => self.repo_stat(&call).await,
             InterceptedCall::RepoGc => self.repo_gc(&call).await,
             InterceptedCall::RepoRelease => self.repo_release(&call).await,
+            InterceptedCall::RepoHeld => self.repo_held(&call).await,
             kind @ (InterceptedCall::BlockPut | InterceptedCall::DagPut) if self.follows_put(&call)? => {
                 Box::pin(self.put(call, kind)).await
             }

@@ -1,4 +1,4 @@
-//! `repo/stat`, `repo/gc` and `repo/release`: the repositories of all peers as one.
+//! `repo/stat`, `repo/gc`, `repo/release` and `repo/held`: the repositories of all peers as one.
 
 use super::node::REPO_VERSION;
 use super::{responses, Proxy, ProxyCall};
@@ -6,6 +6,7 @@ use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content;
 use pinfold_ipfs::RepoFacts;
 use serde::Serialize;
 
@@ -69,6 +70,12 @@ impl Proxy {
         };
         let tokens = call.arguments().into_iter().map(token).collect::<Result<_>>()?;
         responses::answer(&self.files(call).pins()?.release_upload_holds(tokens).await?)
+    }
+
+    /// Not a call of Kubo either: whether a board with an upload hold stores a block.
+    pub(super) async fn repo_held(&self, call: &ProxyCall) -> Result<Response> {
+        let cid = content::exact_cid(call.query.get("arg").unwrap_or_default())?;
+        responses::answer(&self.files(call).pins()?.find_held_block(cid).await?)
     }
 
     pub(super) async fn repo_gc(&self, call: &ProxyCall) -> Result<Response> {

@@ -8,7 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{ContentVersion, GlobalPinInfo, Shortfall};
-use pinfold_ipfs::{RepoFacts, RepoStat, UploadHolds};
+use pinfold_ipfs::{HeldBlock, RepoFacts, RepoStat, UploadHolds};
 use pinfold_peer::network::PinVisibility;
 use pinfold_peer::pins::health::PinHealth;
 use pinfold_peer::pins::options::PinOptions;
@@ -354,6 +354,11 @@ impl PinView {
 
     pub async fn release_upload_holds(&self, tokens: Vec<u64>) -> Result<UploadHolds> {
         self.changing()?.release_upload_holds(tokens).await
+    }
+
+    pub async fn find_held_block(&self, cid: Cid) -> Result<HeldBlock> {
+        self.0.check_cid(&cid)?;
+        Ok(self.changing()?.find_held_block(cid).await)
     }
 
     /// For each board in turn: the CIDs that it has removed, in at least one batch, and then its error if it

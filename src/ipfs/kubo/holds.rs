@@ -1,6 +1,7 @@
 //! The upload holds of a lower cluster (see `docs/guides/composite.md`).
 
 use super::Kubo;
+use cid::Cid;
 use pinfold_base::error::Result;
 use serde::{Deserialize, Serialize};
 
@@ -18,12 +19,26 @@ pub struct UploadHolds {
     /// Whether all boards that run have this feature.
     #[serde(rename = "IsOnAllBoards")]
     pub is_on_all_boards: bool,
-    /// Whether the board that answers has all blocks that these holds protect.
-    #[serde(rename = "IsOnlyHere")]
-    pub is_only_here: bool,
+}
+
+/// The answer to `repo/held`: whether a board with an upload hold stores a block. Of several boards' answers, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum HeldBlock {
+    No,
+    /// No running board does, but one that is off may.
+    Unknown,
+    /// Also if a running board cannot tell.
+    Yes,
 }
 
 impl Kubo {
+    /// See [`crate::Ipfs::find_held_block`].
+    pub(super) async fn ask_about_held(&self, cid: &Cid) -> Result<Option<HeldBlock>> {
+        let (path, limit) = (format!("repo/held?arg={cid}"), self.config.ipfs_request_timeout);
+        let Some(reply) = self.client.call_if_known(&path, limit).await? else { return Ok(None) };
+        reply.json(limit).await.map(Some)
+    }
+
     /// See [`crate::Ipfs::release_upload_holds`].
     pub(super) async fn release_holds(&self, tokens: &[u64]) -> Result<UploadHolds> {
         let args = Vec::from_iter(tokens.iter().map(|token| format!("arg={token}"))).join("&");

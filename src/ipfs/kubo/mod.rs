@@ -67,7 +67,7 @@ use bytes::Bytes;
 use cid::Cid;
 pub use errors::is_denied;
 use futures::stream::{self, BoxStream, StreamExt};
-pub use holds::{UploadHolds, HELD_BY, HOLD};
+pub use holds::{HeldBlock, UploadHolds, HELD_BY, HOLD};
 pub use http::COMPOSITE;
 use http::{arg, Client, JsonLines};
 use libp2p::{Multiaddr, PeerId};
@@ -504,6 +504,10 @@ impl Ipfs for Kubo {
 
     async fn release_upload_holds(&self, tokens: &[u64]) -> Result<UploadHolds> {
         self.release_holds(tokens).await
+    }
+
+    async fn find_held_block(&self, cid: &Cid) -> Result<Option<HeldBlock>> {
+        self.ask_about_held(cid).await
     }
 
     async fn inspect_dag(&self, root: &Cid, mode: PinMode) -> Result<StoredDag> {

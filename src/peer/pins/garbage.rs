@@ -323,7 +323,7 @@ impl PinService {
             && !self.local.tracker().may_have_had(&pin.cid.to_bytes())?)
     }
 
-    pub(super) async fn daemon_would_drop(&self, pin: &Pin) -> Result<bool> {
+    async fn daemon_would_drop(&self, pin: &Pin) -> Result<bool> {
         let local = &self.local;
         if pin.kind == PinType::Meta
             || self.is_plain_fetch(pin)?

@@ -12,9 +12,9 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_ipfs::{LocalPinOutcome, OnMissingBlock};
+use pinfold_ipfs::{HeldBlock, LocalPinOutcome, OnMissingBlock};
 use pinfold_state::store::changes::ChangeMark;
-use pinfold_state::Pin;
+use pinfold_state::{Pin, PinType};
 use pinfold_tracker::{plan, TrackerStatus};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,16 +83,12 @@ impl PinService {
         if is_busy {
             return Ok(());
         }
-        *recorded_until = self.record_pins_since(*recorded_until, holds.is_only_here).await?;
+        *recorded_until = self.record_pins_since(*recorded_until).await?;
         self.local.ipfs.release_upload_holds(&holds.tokens).await.map(drop)
     }
 
     /// Makes sure that the lower cluster would not collect the last copy of a pin that has changed. Returns the next mark.
-    async fn record_pins_since(
-        &self,
-        mark: Option<ChangeMark>,
-        is_held_only_here: bool,
-    ) -> Result<Option<ChangeMark>> {
+    async fn record_pins_since(&self, mark: Option<ChangeMark>) -> Result<Option<ChangeMark>> {
         let (now, changed) = self.local.state.pin_changes(mark).map(|found| (found.now, found.keys)).unzip();
         let changed = changed.flatten();
         // One listing is cheaper than a question about each pin.
@@ -103,19 +99,19 @@ impl PinService {
         let mut pages =
             changed.map_or_else(|| self.local.pages_of_pins(PAGE, |pins| pins), |keys| self.pages_of(keys));
         let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
-        let mut has_absent_pins = false;
+        let mut next = now;
         while let Some(pins) = pages.try_next().await? {
-            let checks = stream::iter(pins).map(|pin| self.unless_kept_below(pin, is_compared));
+            let checks = stream::iter(pins).map(|pin| async move {
+                Ok::<_, Error>((pin.cid, self.needs_hold(&pin, is_compared).await?))
+            });
             let found: Vec<_> = checks.buffer_unordered(PINS_AT_ONCE).try_collect().await?;
-            let mut cids = Vec::new();
-            for cid in found.into_iter().flatten() {
-                // A refused pin of other content must not keep a full board from collecting.
-                if is_held_only_here && !self.placement.has_part_of(cid).await? {
-                    has_absent_pins = true;
-                } else {
-                    cids.push(cid);
-                }
+            if found.iter().any(|(_, held)| *held == HeldBlock::Unknown) {
+                // The hold of a board that is off stays, and its release has to ask about these pins again.
+                next = mark;
             }
+            let cids = Vec::from_iter(
+                found.into_iter().filter(|(_, held)| *held == HeldBlock::Yes).map(|(cid, _)| cid),
+            );
             let releasable = guard.releasable(&cids).await?;
             if let Some(cid) = cids.iter().find(|cid| !releasable.contains(cid)) {
                 return Err(Error::conflict(format!(
@@ -124,14 +120,7 @@ impl PinService {
                 )));
             }
         }
-        if !has_absent_pins {
-            return Ok(now);
-        }
-        if !self.local.ipfs.release_upload_holds(&[]).await?.is_only_here {
-            return Err(Error::unavailable("another board of that cluster has answered about its blocks"));
-        }
-        // Those pins still count for the hold of a board that is off now.
-        Ok(mark)
+        Ok(next)
     }
 
     fn pages_of(&self, keys: BTreeSet<Vec<u8>>) -> BoxStream<'static, Result<Vec<Pin>>> {
@@ -145,18 +134,27 @@ impl PinService {
         pages.boxed()
     }
 
-    /// Returns the CID if the lower cluster may have blocks of it that it would collect. Without a fresh comparison, the
-    /// tracker's record may be from before somebody unpinned it there.
-    async fn unless_kept_below(&self, pin: Pin, is_compared: bool) -> Result<Option<Cid>> {
+    /// Whether a pin may be an upload that only a hold protects. Every upload includes its root, so other content, which may
+    /// be dead, keeps no hold.
+    async fn needs_hold(&self, pin: &Pin, is_compared: bool) -> Result<HeldBlock> {
+        let (ipfs, is_here) = (&self.local.ipfs, plan::is_here(pin, &self.local.me));
+        if pin.kind == PinType::Meta || is_here && self.record_below(pin, is_compared).await? {
+            return Ok(HeldBlock::No);
+        }
+        let root = ipfs.find_held_block(&pin.cid).await?.unwrap_or(HeldBlock::Yes);
+        let is_pinned =
+            root != HeldBlock::No && plan::covers(ipfs.pin_state(&pin.cid).await?, pin.mode, None);
+        Ok(if is_pinned { HeldBlock::No } else { root })
+    }
+
+    /// Returns whether the lower cluster has the pin now. Without a fresh comparison, the tracker's record may be from before
+    /// somebody unpinned it there.
+    async fn record_below(&self, pin: &Pin, is_compared: bool) -> Result<bool> {
         let tracker = self.local.tracker();
-        let is_kept = if !plan::is_here(&pin, &self.local.me) {
-            !self.daemon_would_drop(&pin).await?
-        } else if is_compared && tracker.cached_status(&pin.cid)?.0.status == TrackerStatus::Pinned {
-            true
-        } else {
-            let outcome = tracker.pin_if_here(&pin.cid, pin.mode, OnMissingBlock::LeaveToCluster).await?;
-            matches!(outcome, LocalPinOutcome::Pinned | LocalPinOutcome::Recorded)
-        };
-        Ok((!is_kept).then_some(pin.cid))
+        if is_compared && tracker.cached_status(&pin.cid)?.0.status == TrackerStatus::Pinned {
+            return Ok(true);
+        }
+        let outcome = tracker.pin_if_here(&pin.cid, pin.mode, OnMissingBlock::LeaveToCluster).await?;
+        Ok(matches!(outcome, LocalPinOutcome::Pinned | LocalPinOutcome::Recorded))
     }
 }

@@ -5,12 +5,14 @@
 //! release that a put has overtaken does nothing. There is no timeout, and the hold outlasts a restart.
 
 use super::PinService;
-use crate::rpc::Handlers;
+use crate::rpc::{cid_of, Handlers};
+use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::{durable, lookup};
-use pinfold_ipfs::{Lease, UploadHolds};
+use pinfold_ipfs::kubo::is_denied;
+use pinfold_ipfs::{HeldBlock, Lease, UploadHolds};
 use pinfold_net::rpc::Method;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
@@ -20,6 +22,8 @@ use std::time::{Duration, SystemTime};
 /// Ends the callee's hold if its token is among these. Returns the token of a hold that stays. Since 0.45.2.
 const RELEASE: Method<Vec<u64>, Option<u64>> =
     Method::of_holders("cluster.release_upload_hold", Duration::from_secs(3));
+/// Whether the callee has a hold, and stores this block. Since 0.45.2.
+const FIND: Method<Vec<u8>, HeldBlock> = Method::of_holders("cluster.find_held_block", crate::PEER_TIMEOUT);
 
 /// All methods block.
 pub(super) struct UploadHold {
@@ -93,6 +97,9 @@ impl UploadHold {
 
 pub(super) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&RELEASE, |service, _, tokens| Box::pin(service.release_own_hold(tokens)));
+    calls.one(&FIND, |service, _, key| {
+        Box::pin(async move { service.find_own_held_block(cid_of(&key)?).await })
+    });
 }
 
 impl PinService {
@@ -123,13 +130,8 @@ impl PinService {
         )
         .await;
         let is_outdated = |answer: &Result<_>| answer.as_ref().is_err_and(|error| RELEASE.is_unknown(error));
-        let is_held_elsewhere = boards
-            .iter()
-            .zip(&answers)
-            .any(|(board, answer)| *board != self.local.me && matches!(answer, Ok(Some(_))));
         let holds = UploadHolds {
             is_on_all_boards: !answers.iter().any(is_outdated),
-            is_only_here: !is_held_elsewhere && !self.local.ipfs.is_cluster(),
             tokens: answers.into_iter().filter_map(|answer| answer.ok().flatten()).collect(),
         };
         // The caller asks about pins next, and must not see one whose unpin waits for a majority.
@@ -137,6 +139,36 @@ impl PinService {
             self.local.catch_up().await?;
         }
         Ok(holds)
+    }
+
+    /// Whether any board of this cluster, or of one below it, may have got this block under a hold that still lasts.
+    #[boxed]
+    pub async fn find_held_block(&self, cid: Cid) -> HeldBlock {
+        let (boards, key) = (self.metrics.alive(), cid.to_bytes());
+        let least =
+            if boards.len() < self.local.holder_ids().len() { HeldBlock::Unknown } else { HeldBlock::No };
+        let answers =
+            futures::future::join_all(boards.iter().map(|board| self.local.rpc.ask(*board, &FIND, &key)))
+                .await;
+        let unanswered = |error: Error| if FIND.is_unknown(&error) { HeldBlock::No } else { HeldBlock::Yes };
+        answers.into_iter().map(|answer| answer.unwrap_or_else(unanswered)).fold(least, Ord::max)
+    }
+
+    async fn find_own_held_block(&self, cid: Cid) -> Result<HeldBlock> {
+        if !self.has_upload_hold().await? {
+            return Ok(HeldBlock::No);
+        }
+        if self.local.ipfs.is_cluster() {
+            if let Some(below) = self.local.ipfs.find_held_block(&cid).await? {
+                return Ok(below);
+            }
+        }
+        match self.placement.are_stored(vec![cid]).await {
+            Ok(stored) if stored == [true] => Ok(HeldBlock::Yes),
+            // Kubo takes no upload of a block on its denylist.
+            Err(error) if !is_denied(&error) => Err(error),
+            _ => Ok(HeldBlock::No),
+        }
     }
 
     async fn release_own_hold(&self, tokens: Vec<u64>) -> Result<Option<u64>> {

@@ -612,10 +612,7 @@ fn assert_upload_is_not_split(top: &Peer, lower: &mut Cluster) {
 fn puts_work_while_the_proxy_and_the_connector_use_different_lower_boards() {
     let Some(_) = support::kubo::needed() else { return };
     let lower = leaf(2, "lower");
-    let upper = Cluster::with(1, |_, config| {
-        behind(config, &[proxy_of(&lower.peers[1])]);
-        config["api"]["ipfsproxy"]["node_multiaddress"] = proxy_of(&lower.peers[0]).into();
-    });
+    let upper = above_two_boards(&lower);
     let top = &upper.peers[0];
     for cid in upload_in_all_ways(&upper) {
         top.wait_status(&cid, "pinned", 1);
@@ -670,11 +667,7 @@ fn an_unpin_that_the_lower_cluster_commits_late_does_not_cost_the_next_upload() 
 #[ignore = "slow: waits for timeouts"]
 fn a_refused_pin_of_content_that_nobody_has_keeps_no_upload_hold() {
     let Some(_) = support::kubo::needed() else { return };
-    // A lone board refuses each pin for which it wants two copies.
-    let lower = Cluster::with(1, |_, config| {
-        config["cluster"]["replication_factor_min"] = 2.into();
-        config["cluster"]["replication_factor_max"] = 2.into();
-    });
+    let lower = refusing_pins(1);
     let upper = above(&[&lower]);
     let (top, below) = (&upper.peers[0], &lower.peers[0]);
     top.does(&["pin", "add", "--no-status", &cid_of(1)]);
@@ -686,4 +679,60 @@ fn a_refused_pin_of_content_that_nobody_has_keeps_no_upload_hold() {
     support::files::becomes(true, || top.log().contains(&format!("has no pin of {}", cid.trim())));
     below.does(&["ipfs", "gc"]);
     assert!(below.stores(cid.trim()));
+}
+
+/// A cluster that wants more copies than it has boards.
+fn refusing_pins(boards: usize) -> Cluster {
+    Cluster::with(boards, |_, config| {
+        config["cluster"]["replication_factor_min"] = (boards + 1).into();
+        config["cluster"]["replication_factor_max"] = (boards + 1).into();
+    })
+}
+
+/// One peer whose proxy forwards to the first lower board, while its connector asks the second.
+fn above_two_boards(lower: &Cluster) -> Cluster {
+    Cluster::with(1, |_, config| {
+        behind(config, &[proxy_of(&lower.peers[1])]);
+        config["api"]["ipfsproxy"]["node_multiaddress"] = proxy_of(&lower.peers[0]).into();
+    })
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_refused_dead_pin_keeps_no_hold_on_another_board_than_the_contacted_one() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = refusing_pins(2);
+    let upper = above_two_boards(&lower);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    top.does(&["pin", "add", "--no-status", &cid_of(1)]);
+    top.wait_status(&cid_of(1), "pin_error", 1);
+    let cid = ipfs_fed(top, &["block", "put", "--pin"], b"the only copy");
+    support::files::becomes(true, || top.log().contains(&format!("has no pin of {}", cid.trim())));
+    assert!(has_upload_hold(below));
+    top.does(&["pin", "rm", "--no-status", cid.trim()]);
+    support::files::becomes(false, || has_upload_hold(below));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_local_upload_for_another_holder_stays_held_after_a_failover() {
+    let mut house = Cluster::of(3);
+    let mut cabin = Cluster::of(1);
+    let upper = above(&[&house, &cabin]);
+    let top = &upper.peers[0];
+    // The holder cannot fetch the upload.
+    cabin.peers[0].signal("STOP");
+    let (holder, letter) = (upper.peers[1].id(), file(&upper, "letter", b"the only copy"));
+    let cid = top.does(&["add", "-Q", "--local", "--rmin=1", "--rmax=1", "--allocations", &holder, &letter]);
+    house.peers[0].kill();
+    support::files::becomes(true, || house.peers[1].log().contains("repo/release"));
+    house.peers[0].start(&["daemon"]);
+    let releases = || house.peers[1].log().matches("repo/release").count();
+    let before = releases();
+    wait_for("two more attempts", PATIENCE * 2, || {
+        (releases() > before + 1).then_some(()).ok_or("fewer".to_owned())
+    });
+    house.peers[0].refuses(&["ipfs", "gc", "--local"], "upload-hold");
+    assert!(house.peers[0].stores(&cid));
+    cabin.peers[0].kill();
 }
