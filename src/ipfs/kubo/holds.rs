@@ -4,6 +4,7 @@ use super::Kubo;
 use cid::Cid;
 use pinfold_base::error::Result;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// Asks a pinfold proxy to keep the blocks of a request until its hold is released. Kubo ignores this header.
 pub const HOLD: &str = "x-pinfold-hold";
@@ -19,16 +20,23 @@ pub struct UploadHolds {
     /// Whether all boards that run have this feature.
     #[serde(rename = "IsOnAllBoards")]
     pub is_on_all_boards: bool,
+    /// The peer ids of the boards that have answered, with or without a hold.
+    #[serde(rename = "Boards")]
+    pub boards: BTreeSet<String>,
 }
 
-/// The answer to `repo/held`: whether a board with an upload hold stores a block. Of several boards' answers, the greatest counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum HeldBlock {
-    No,
-    /// No running board does, but one that is off may.
-    Unknown,
-    /// Also if a running board cannot tell.
-    Yes,
+/// The answer to `repo/held`.
+#[derive(Serialize, Deserialize)]
+pub struct HeldBlock {
+    /// Whether one of `boards` has an upload hold, and may store the block.
+    #[serde(rename = "IsHeld")]
+    pub is_held: bool,
+    /// The peer ids of the boards that have answered.
+    #[serde(rename = "Boards")]
+    pub boards: BTreeSet<String>,
+    /// Whether any other board may have a hold.
+    #[serde(rename = "HasSilentBoards")]
+    pub has_silent_boards: bool,
 }
 
 impl Kubo {

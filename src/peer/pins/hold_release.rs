@@ -7,14 +7,17 @@ use super::garbage::{PAGE, PINS_AT_ONCE, VERIFY_TIMEOUT};
 use super::PinService;
 use crate::placement::repin::CollectionGuard;
 use crate::rpc::cid_of;
+use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_ipfs::{HeldBlock, LocalPinOutcome, OnMissingBlock};
+use pinfold_ipfs::unixfs::hash::inline_content;
+use pinfold_ipfs::unixfs::links_of;
+use pinfold_ipfs::{LocalPinOutcome, OnMissingBlock};
 use pinfold_state::store::changes::ChangeMark;
-use pinfold_state::{Pin, PinType};
+use pinfold_state::{Pin, PinMode, PinType};
 use pinfold_tracker::{plan, TrackerStatus};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,6 +30,13 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// Failures in a row before the first warning, and between warnings. The first few may wait for a verification.
 const WARN_AFTER: u32 = 4;
 const WARN_EVERY: u32 = 120;
+
+/// No pin that is unchanged since `mark` needs the hold of any of these lower boards.
+#[derive(Default)]
+pub(super) struct CheckedPins {
+    mark: Option<ChangeMark>,
+    boards: BTreeSet<String>,
+}
 
 impl PinService {
     pub(super) async fn keep_releasing_holds(self: Arc<Self>) {
@@ -69,7 +79,7 @@ impl PinService {
     }
 
     pub(super) async fn release_lower_holds(&self) -> Result<()> {
-        let mut recorded_until = self.recorded_until.lock().await;
+        let mut checked = self.checked.lock().await;
         let holds = self.local.ipfs.release_upload_holds(&[]).await?;
         if holds.tokens.is_empty() {
             return Ok(());
@@ -77,18 +87,25 @@ impl PinService {
         let is_busy = self.uploads.has_uploads() || self.has_upload_hold().await?;
         // Without a majority, an upload stays undecided, and the log should say so. One from before a restart may have
         // been committed without this peer.
-        if is_busy || recorded_until.is_none() {
+        if is_busy || checked.mark.is_none() {
             self.local.catch_up().await?;
         }
         if is_busy {
             return Ok(());
         }
-        *recorded_until = self.record_pins_since(*recorded_until).await?;
+        // A board that was off may have a hold for any pin.
+        let since = checked.mark.filter(|_| holds.boards.is_subset(&checked.boards));
+        *checked =
+            CheckedPins { mark: self.record_pins_since(since, &holds.boards).await?, boards: holds.boards };
         self.local.ipfs.release_upload_holds(&holds.tokens).await.map(drop)
     }
 
     /// Makes sure that the lower cluster would not collect the last copy of a pin that has changed. Returns the next mark.
-    async fn record_pins_since(&self, mark: Option<ChangeMark>) -> Result<Option<ChangeMark>> {
+    async fn record_pins_since(
+        &self,
+        mark: Option<ChangeMark>,
+        boards: &BTreeSet<String>,
+    ) -> Result<Option<ChangeMark>> {
         let (now, changed) = self.local.state.pin_changes(mark).map(|found| (found.now, found.keys)).unzip();
         let changed = changed.flatten();
         // One listing is cheaper than a question about each pin.
@@ -99,19 +116,12 @@ impl PinService {
         let mut pages =
             changed.map_or_else(|| self.local.pages_of_pins(PAGE, |pins| pins), |keys| self.pages_of(keys));
         let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
-        let mut next = now;
         while let Some(pins) = pages.try_next().await? {
             let checks = stream::iter(pins).map(|pin| async move {
-                Ok::<_, Error>((pin.cid, self.needs_hold(&pin, is_compared).await?))
+                Ok::<_, Error>(self.needs_hold(&pin, boards, is_compared).await?.then_some(pin.cid))
             });
             let found: Vec<_> = checks.buffer_unordered(PINS_AT_ONCE).try_collect().await?;
-            if found.iter().any(|(_, held)| *held == HeldBlock::Unknown) {
-                // The hold of a board that is off stays, and its release has to ask about these pins again.
-                next = mark;
-            }
-            let cids = Vec::from_iter(
-                found.into_iter().filter(|(_, held)| *held == HeldBlock::Yes).map(|(cid, _)| cid),
-            );
+            let cids = Vec::from_iter(found.into_iter().flatten());
             let releasable = guard.releasable(&cids).await?;
             if let Some(cid) = cids.iter().find(|cid| !releasable.contains(cid)) {
                 return Err(Error::conflict(format!(
@@ -120,7 +130,7 @@ impl PinService {
                 )));
             }
         }
-        Ok(next)
+        Ok(now)
     }
 
     fn pages_of(&self, keys: BTreeSet<Vec<u8>>) -> BoxStream<'static, Result<Vec<Pin>>> {
@@ -136,15 +146,29 @@ impl PinService {
 
     /// Whether a pin may be an upload that only a hold protects. Every upload includes its root, so other content, which may
     /// be dead, keeps no hold.
-    async fn needs_hold(&self, pin: &Pin, is_compared: bool) -> Result<HeldBlock> {
-        let (ipfs, is_here) = (&self.local.ipfs, plan::is_here(pin, &self.local.me));
-        if pin.kind == PinType::Meta || is_here && self.record_below(pin, is_compared).await? {
-            return Ok(HeldBlock::No);
+    async fn needs_hold(&self, pin: &Pin, boards: &BTreeSet<String>, is_compared: bool) -> Result<bool> {
+        let (ipfs, cid, is_here) = (&self.local.ipfs, &pin.cid, plan::is_here(pin, &self.local.me));
+        let is_all_inline = inline_content(cid).is_some_and(|block| {
+            pin.mode == PinMode::Direct
+                || links_of(cid, &Bytes::copy_from_slice(block)).is_ok_and(|links| links.is_empty())
+        });
+        if pin.kind == PinType::Meta
+            || is_all_inline
+            || is_here && self.record_below(pin, is_compared).await?
+        {
+            return Ok(false);
         }
-        let root = ipfs.find_held_block(&pin.cid).await?.unwrap_or(HeldBlock::Yes);
-        let is_pinned =
-            root != HeldBlock::No && plan::covers(ipfs.pin_state(&pin.cid).await?, pin.mode, None);
-        Ok(if is_pinned { HeldBlock::No } else { root })
+        if let Some(root) = ipfs.find_held_block(cid).await? {
+            if let Some(board) = boards.difference(&root.boards).next() {
+                return Err(Error::unavailable(format!(
+                    "its board {board} does not say whether it has {cid}"
+                )));
+            }
+            if !root.is_held {
+                return Ok(false);
+            }
+        }
+        Ok(!plan::covers(ipfs.pin_state(cid).await?, pin.mode, None))
     }
 
     /// Returns whether the lower cluster has the pin now. Without a fresh comparison, the tracker's record may be from before

@@ -54,7 +54,6 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::must_be_content;
 use pinfold_base::runtime::{self, boxed, Notify};
-use pinfold_state::store::changes::ChangeMark;
 use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,8 +78,7 @@ pub struct PinService {
     last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
     pub uploads: UploadLock,
     upload_hold: Arc<upload_hold::UploadHold>,
-    /// A lower cluster protects all pins that have not changed since this mark.
-    recorded_until: smol::lock::Mutex<Option<ChangeMark>>,
+    checked: smol::lock::Mutex<hold_release::CheckedPins>,
     /// Held throughout a collection in an external IPFS daemon.
     collecting: Arc<smol::lock::Mutex<()>>,
     uploaded_roots: Arc<uploaded_roots::UploadedRoots>,
@@ -105,7 +103,7 @@ impl PinService {
             last_reclaim: Default::default(),
             uploads: Default::default(),
             upload_hold: upload_hold::UploadHold::of(local.settings.folder.path()),
-            recorded_until: smol::lock::Mutex::default(),
+            checked: smol::lock::Mutex::default(),
             collecting: Arc::default(),
             uploaded_roots: uploaded_roots::UploadedRoots::of(local.settings.folder.path()),
         })

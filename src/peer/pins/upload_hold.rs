@@ -7,6 +7,7 @@
 use super::PinService;
 use crate::rpc::{cid_of, Handlers};
 use cid::Cid;
+use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime::{self, boxed};
@@ -14,6 +15,7 @@ use pinfold_base::{durable, lookup};
 use pinfold_ipfs::kubo::is_denied;
 use pinfold_ipfs::{HeldBlock, Lease, UploadHolds};
 use pinfold_net::rpc::Method;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use std::time::{Duration, SystemTime};
 const RELEASE: Method<Vec<u64>, Option<u64>> =
     Method::of_holders("cluster.release_upload_hold", Duration::from_secs(3));
 /// Whether the callee has a hold, and stores this block. Since 0.45.2.
-const FIND: Method<Vec<u8>, HeldBlock> = Method::of_holders("cluster.find_held_block", crate::PEER_TIMEOUT);
+const FIND: Method<Vec<u8>, bool> = Method::of_holders("cluster.find_held_block", crate::PEER_TIMEOUT);
 
 /// All methods block.
 pub(super) struct UploadHold {
@@ -97,9 +99,16 @@ impl UploadHold {
 
 pub(super) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&RELEASE, |service, _, tokens| Box::pin(service.release_own_hold(tokens)));
-    calls.one(&FIND, |service, _, key| {
-        Box::pin(async move { service.find_own_held_block(cid_of(&key)?).await })
-    });
+    calls.one(&FIND, |service, _, key| Box::pin(async move { service.holds_block(cid_of(&key)?).await }));
+}
+
+fn answering<T>(boards: &[PeerId], answers: &[Result<T>]) -> BTreeSet<String> {
+    boards
+        .iter()
+        .zip(answers)
+        .filter(|(_, answer)| answer.is_ok())
+        .map(|(board, _)| board.to_string())
+        .collect()
 }
 
 impl PinService {
@@ -132,6 +141,7 @@ impl PinService {
         let is_outdated = |answer: &Result<_>| answer.as_ref().is_err_and(|error| RELEASE.is_unknown(error));
         let holds = UploadHolds {
             is_on_all_boards: !answers.iter().any(is_outdated),
+            boards: answering(&boards, &answers),
             tokens: answers.into_iter().filter_map(|answer| answer.ok().flatten()).collect(),
         };
         // The caller asks about pins next, and must not see one whose unpin waits for a majority.
@@ -145,29 +155,31 @@ impl PinService {
     #[boxed]
     pub async fn find_held_block(&self, cid: Cid) -> HeldBlock {
         let (boards, key) = (self.metrics.alive(), cid.to_bytes());
-        let least =
-            if boards.len() < self.local.holder_ids().len() { HeldBlock::Unknown } else { HeldBlock::No };
         let answers =
             futures::future::join_all(boards.iter().map(|board| self.local.rpc.ask(*board, &FIND, &key)))
                 .await;
-        let unanswered = |error: Error| if FIND.is_unknown(&error) { HeldBlock::No } else { HeldBlock::Yes };
-        answers.into_iter().map(|answer| answer.unwrap_or_else(unanswered)).fold(least, Ord::max)
+        let is_silent = |answer: &Result<bool>| answer.as_ref().is_err_and(|error| !FIND.is_unknown(error));
+        HeldBlock {
+            is_held: answers.contains(&Ok(true)),
+            boards: answering(&boards, &answers),
+            has_silent_boards: boards.len() < self.local.holder_ids().len() || answers.iter().any(is_silent),
+        }
     }
 
-    async fn find_own_held_block(&self, cid: Cid) -> Result<HeldBlock> {
+    async fn holds_block(&self, cid: Cid) -> Result<bool> {
         if !self.has_upload_hold().await? {
-            return Ok(HeldBlock::No);
+            return Ok(false);
         }
         if self.local.ipfs.is_cluster() {
             if let Some(below) = self.local.ipfs.find_held_block(&cid).await? {
-                return Ok(below);
+                // Only this board's hold keeps the one of a silent board below it.
+                return Ok(below.is_held || below.has_silent_boards);
             }
         }
         match self.placement.are_stored(vec![cid]).await {
-            Ok(stored) if stored == [true] => Ok(HeldBlock::Yes),
             // Kubo takes no upload of a block on its denylist.
-            Err(error) if !is_denied(&error) => Err(error),
-            _ => Ok(HeldBlock::No),
+            Err(error) if is_denied(&error) => Ok(false),
+            stored => Ok(stored? == [true]),
         }
     }
 

@@ -736,3 +736,34 @@ fn a_local_upload_for_another_holder_stays_held_after_a_failover() {
     assert!(house.peers[0].stores(&cid));
     cabin.peers[0].kill();
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_middle_peer_keeps_its_hold_while_the_bottom_board_with_the_upload_is_off() {
+    let Some(_) = support::kubo::needed() else { return };
+    let mut bottom = Cluster::with(3, |_, config| config["cluster"]["monitor_ping_interval"] = "1s".into());
+    let proxies = Vec::from_iter(bottom.peers.iter().map(proxy_of));
+    let middle = Cluster::with(1, |_, config| {
+        behind(config, &proxies);
+        // A lone peer then refuses each pin.
+        config["cluster"]["replication_factor_min"] = 2.into();
+        config["cluster"]["replication_factor_max"] = 2.into();
+    });
+    let upper = above(&[&middle]);
+    let top = &upper.peers[0];
+    top.does(&["pin", "add", "--no-status", "bafkqaatine"]);
+    let cid = ipfs_fed(top, &["add", "-Q"], b"the only copy");
+    bottom.peers[0].kill();
+    support::files::becomes(true, || bottom.peers[1].log().contains("repo/held"));
+    let questions = || middle.peers[0].log().matches("repo/held").count();
+    let before = questions();
+    support::files::becomes(true, || questions() > before + 2);
+    assert!(has_upload_hold(&middle.peers[0]));
+
+    bottom.peers[0].start(&["daemon"]);
+    top.does(&["pin", "rm", "--no-status", cid.trim()]);
+    // The refused inline pin has nothing to lose.
+    wait_for("both releases", PATIENCE * 2, || {
+        (!has_upload_hold(&bottom.peers[0])).then_some(()).ok_or("a hold".to_owned())
+    });
+}
