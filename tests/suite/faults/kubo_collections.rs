@@ -331,14 +331,16 @@ fn a_collection_waits_for_an_upload_that_began_after_it() {
         becomes(true, || is_pinning_for_collection(kubo, &slow.cid));
         let mut upload =
             ipfs(board, &["add", "-Q"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        upload.stdin.as_ref().unwrap().write_all(&vec![7; 1 << 20]).unwrap();
+        let content = Vec::from_iter((0..2_000_000).flat_map(u32::to_le_bytes));
+        upload.stdin.as_ref().unwrap().write_all(&content).unwrap();
+        becomes(true, || has_been_called(kubo, &["block/put"]));
         // The collection's first pass ends with this pin.
         let root = slow.finish();
         becomes(true, || kubo.has_pinned(&root, "recursive"));
         drop(upload.stdin.take());
         let cid = ok(upload.wait_with_output().unwrap());
         collection.join().unwrap();
-        assert_eq!(kubo.output(&["--offline", "cat", cid.trim()]).stdout.len(), 1 << 20);
+        assert_eq!(kubo.output(&["--offline", "cat", cid.trim()]).stdout.len(), content.len());
     });
 }
 
