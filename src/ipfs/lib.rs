@@ -202,6 +202,8 @@ pub enum OnMissingBlock {
     Wait,
     /// Ends as with a timeout after about a second without progress, if a block is certainly missing.
     GiveUp,
+    /// Like `GiveUp`, but without that second, at the cost of reading the blocks while Kubo pins them.
+    GiveUpAtOnce,
     /// Like `GiveUp`, but with a lower cluster it ends as soon as that has recorded the pin.
     LeaveToCluster,
 }
@@ -262,9 +264,9 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn probe(&self, _cid: &Cid, _mode: PinMode) -> Result<Availability> {
         Ok(Availability::Unknown)
     }
-    /// Whether the node is known to be the proxy of a lower cluster.
-    fn is_cluster(&self) -> bool {
-        false
+    /// Whether the node is the proxy of a lower cluster. It is asked only if it has not shown that yet.
+    async fn is_cluster(&self) -> Result<bool> {
+        Ok(false)
     }
     /// Lets a lower cluster collect the unpinned blocks of earlier puts, on the boards whose holds still have these tokens.
     /// Returns the holds that stay.

@@ -1,62 +1,98 @@
 //! Keeps fetches out of the way of an IPFS daemon's garbage collection.
 //!
-//! Kubo begins to collect only when its running pins have ended, and uploads are refused until it has finished. A pin that
-//! waits for a missing block would hold both up for a whole `pin_timeout`.
+//! Kubo begins to collect only when its running pins have ended, and uploads are refused until it has finished. So a collection
+//! waits for fetches before it refuses uploads, and then puts off each pin that lacks a block.
 
 use super::progress::LastProgress;
 use super::queue::{Job, Op};
-use super::runner::{Inner, Tracker, FIRST_BLOCK_WAIT};
+use super::runner::{time_to_stall, Inner, Tracker, FIRST_BLOCK_WAIT, STALL_AFTER};
 use cid::Cid;
+use event_listener::Event;
 use pinfold_base::error::Kind;
 use pinfold_base::runtime;
 use pinfold_ipfs::StoredDag;
-use std::sync::atomic::Ordering::SeqCst;
-use std::sync::Arc;
+use pinfold_state::PinMode;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long a slow source may take for one block.
 const SLOW_BLOCK: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// While this exists, no job starts, and a pin that waits in vain for a block goes back into the queue.
-pub struct JobPause(Arc<Inner>);
+/// Counts the [`JobPause`]s.
+#[derive(Default)]
+pub(super) struct Pauses {
+    all: AtomicUsize,
+    putting_off: AtomicUsize,
+    began_putting_off: Event,
+}
+
+/// While this exists, no job starts.
+pub struct JobPause {
+    inner: Arc<Inner>,
+    puts_off: bool,
+}
+
+impl JobPause {
+    fn begin(inner: &Arc<Inner>, puts_off: bool) -> Self {
+        inner.pauses.all.fetch_add(1, SeqCst);
+        if puts_off {
+            inner.pauses.putting_off.fetch_add(1, SeqCst);
+            inner.pauses.began_putting_off.notify(usize::MAX);
+        }
+        JobPause { inner: inner.clone(), puts_off }
+    }
+}
 
 impl Drop for JobPause {
     fn drop(&mut self) {
-        self.0.pauses.fetch_sub(1, SeqCst);
-        self.0.wake();
+        self.inner.pauses.putting_off.fetch_sub(usize::from(self.puts_off), SeqCst);
+        self.inner.pauses.all.fetch_sub(1, SeqCst);
+        self.inner.wake();
     }
 }
 
 impl Tracker {
+    /// During this pause, a running pin that lacks a block goes back into the queue.
     #[must_use]
-    pub fn pause_jobs(&self) -> JobPause {
-        self.inner.pauses.fetch_add(1, SeqCst);
-        JobPause(self.inner.clone())
+    pub fn put_off_fetches(&self) -> JobPause {
+        JobPause::begin(&self.inner, true)
     }
 
-    /// Waits until each pin that is running now has ended or gets no more blocks. The collection would wait for it anyway,
-    /// but with uploads refused, and with less patience.
+    /// Waits until each pin that is running now has ended or gets no more blocks. Other pins start meanwhile.
     pub async fn wait_for_fetches(&self) {
-        let mut running = self.inner.progress_table.running();
+        self.inner.wait_for_attempts(self.inner.progress_table.running(), SLOW_BLOCK).await;
+    }
+
+    /// Like [`Tracker::wait_for_fetches`], but no job starts while a first attempt gets blocks, since a long queue would never
+    /// run dry. Such an attempt holds up others only as long as it would keep its worker. A retry or an update may seem busy
+    /// although nobody has its content, so it holds up no job.
+    pub async fn finish_fetches(&self) {
+        let pause = JobPause::begin(&self.inner, false);
+        let (first, others) = self.inner.progress_table.running().into_iter().partition(|attempt| {
+            attempt.upgrade().is_some_and(|moved| !moved.is_retry && moved.is_update_stalled().is_none())
+        });
+        self.inner.wait_for_attempts(first, STALL_AFTER).await;
+        drop(pause);
+        self.inner.wait_for_attempts(others, STALL_AFTER).await;
+    }
+}
+
+impl Inner {
+    async fn wait_for_attempts(&self, mut running: Vec<Weak<LastProgress>>, patience: Duration) {
+        let is_stalled = |moved: Arc<LastProgress>| {
+            moved.is_update_stalled().unwrap_or_else(|| time_to_stall(&moved, patience, self.now()).is_zero())
+        };
         loop {
-            running.retain(|attempt| {
-                attempt.upgrade().is_some_and(|moved| is_fetching(&moved, self.inner.now()))
-            });
+            running.retain(|attempt| !attempt.upgrade().is_none_or(is_stalled));
             if running.is_empty() {
                 return;
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
     }
-}
 
-fn is_fetching(moved: &LastProgress, now: u64) -> bool {
-    let patience = if moved.blocks() == 0 { FIRST_BLOCK_WAIT } else { SLOW_BLOCK };
-    moved.is_update_stalled().map_or(moved.age(now) < patience, |is_stalled| !is_stalled)
-}
-
-impl Inner {
     /// Keeps [`LastProgress::is_update_stalled`] current, so that a collection need not wait to find out. Never returns.
     pub(super) async fn watch_update(&self, update: Option<Cid>, moved: &LastProgress) {
         if let Some(root) = update.filter(|_| self.ipfs.embedded().is_none()) {
@@ -83,21 +119,33 @@ impl Inner {
     }
 
     pub(super) fn is_paused(&self) -> bool {
-        self.pauses.load(SeqCst) > 0
+        self.pauses.all.load(SeqCst) > 0
     }
 
-    /// Whether a pin without progress is waiting for a block. Otherwise the collection would delete content that is whole, but
-    /// on a slow disk, or the blocks of an update, for which Kubo never reports progress.
-    pub(super) async fn waits_in_vain(&self, job: &Job, moved: &LastProgress) -> bool {
-        let Ok(Some(pin)) = self.pin(&job.key) else { return false };
-        let Ok(StoredDag::Incomplete(missing)) = self.ipfs.inspect_dag(&pin.cid, pin.mode).await else {
-            return false;
-        };
-        missing == pin.cid || moved.is_update_stalled().unwrap_or(moved.blocks() > 0 || job.attempt > 1)
+    /// Returns when the job was put off. A pin of whole content goes on, however slow the disk is, or it would be collected.
+    pub(super) async fn make_way(&self, job: &Job, cid: &Cid, mode: PinMode, moved: &LastProgress) {
+        let is_in_the_way = || self.pauses.putting_off.load(SeqCst) > 0;
+        loop {
+            let began = self.pauses.began_putting_off.listen();
+            if !is_in_the_way() {
+                began.await;
+                continue;
+            }
+            if matches!(self.ipfs.inspect_dag(cid, mode).await, Ok(StoredDag::Incomplete(_)))
+                && is_in_the_way()
+            {
+                return self.postpone(job);
+            }
+            // The read may have failed. Another one is worth its cost only if the pin stalls.
+            runtime::sleep(FIRST_BLOCK_WAIT).await;
+            while !time_to_stall(moved, STALL_AFTER, self.now()).is_zero() {
+                runtime::sleep(FIRST_BLOCK_WAIT).await;
+            }
+        }
     }
 
     /// Replaces a running pin with a queued one. The attempt does not count.
-    pub(super) fn postpone(&self, job: &Job) {
+    fn postpone(&self, job: &Job) {
         let mut queue = self.queue.lock();
         let Some(priority) = queue.get(&job.key).filter(|_| queue.is_current(job)).map(|job| job.priority)
         else {

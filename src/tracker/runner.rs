@@ -18,6 +18,7 @@ use super::history::Continuity;
 use super::intents::Intents;
 use super::lost_copies::LostCopies;
 use super::outcome::conclude;
+use super::pause::Pauses;
 use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
 use super::presence::{NodePresence, Outage};
 use super::probing::{self, ProbePass, ProbeRequests};
@@ -44,7 +45,7 @@ use pinfold_state::tree::{Lookup as _, StoredCid, Tree};
 use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::AtomicBool;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -58,7 +59,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// then.
 pub(super) const FIRST_BLOCK_WAIT: Duration = Duration::from_secs(1);
 /// The same limit for a pin that has received blocks and then stalls.
-const STALL_AFTER: Duration = Duration::from_secs(5);
+pub(super) const STALL_AFTER: Duration = Duration::from_secs(5);
 /// Interval between progress checks of a running pin.
 const STALL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// No jobs start while pins arrive by the hundreds, which speeds up commits. Such a flood is over after a
@@ -103,8 +104,7 @@ pub(super) struct Inner {
     started: Instant,
     /// The start of the current flood of pins, and the time of its latest batch.
     flood: Mutex<Option<(Instant, Instant)>>,
-    /// The number of [`JobPause`](super::JobPause)s.
-    pub(super) pauses: AtomicUsize,
+    pub(super) pauses: Pauses,
     pub(super) progress_table: ProgressTable,
     /// The number of successful pins; `pinned_news` signals an increase.
     pub(super) pinned: std::sync::atomic::AtomicU64,
@@ -215,7 +215,7 @@ impl Tracker {
             dirty,
             started: Instant::now(),
             flood: Mutex::default(),
-            pauses: AtomicUsize::new(0),
+            pauses: Pauses::default(),
             progress_table: ProgressTable::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
             pinned_news: Notify::default(),
@@ -856,7 +856,7 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     let (update_from, providers) = (pruned_from.or(updated_from), pin.origins);
     let update = (update_from.is_some() && !record.is_damaged()).then_some(pin.cid);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
-    let moved = Arc::new(LastProgress::new(inner.now()));
+    let moved = Arc::new(LastProgress::new(inner.now(), job.attempt > 1));
     let _running = inner.progress_table.begin(&job.key, &moved);
     let progress = {
         let (inner, moved) = (Arc::downgrade(inner), moved.clone());
@@ -874,7 +874,11 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
         })
     };
     let watched = smol::future::or(work, async {
-        smol::future::or(yield_to_others(inner, job, &moved), inner.watch_update(update, &moved)).await;
+        let replaced = smol::future::or(
+            yield_to_others(inner, job, &moved),
+            inner.make_way(job, &pin.cid, pin.mode, &moved),
+        );
+        smol::future::or(replaced, inner.watch_update(update, &moved)).await;
         None
     });
     match watched.await {
@@ -883,29 +887,25 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     }
 }
 
-/// The time left until a pin counts as stalled.
-fn time_to_stall(moved: &LastProgress, now: u64) -> Duration {
-    let limit = if moved.blocks() == 0 { FIRST_BLOCK_WAIT } else { STALL_AFTER };
+/// The time left until a pin counts as stalled, if each block after the first may take `patience`.
+pub(super) fn time_to_stall(moved: &LastProgress, patience: Duration, now: u64) -> Duration {
+    let limit = if moved.blocks() == 0 { FIRST_BLOCK_WAIT } else { patience };
     limit.saturating_sub(moved.age(now))
 }
 
-/// Makes a pin without progress give up its worker while others wait, and make way for a collection. Ends when the pin was replaced.
+/// Makes a pin without progress give up its worker while others wait. Ends when the pin was replaced.
 async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
     let mut delay = FIRST_BLOCK_WAIT;
     loop {
         runtime::sleep(delay).await;
         delay = STALL_POLL_INTERVAL;
-        let blocks_collection = || inner.is_paused() && time_to_stall(moved, inner.now()).is_zero();
-        if blocks_collection() && inner.waits_in_vain(job, moved).await && blocks_collection() {
-            inner.postpone(job);
-        }
         let now = inner.now();
         let stall = {
             let mut queue = inner.queue.lock();
             if !queue.is_current(job) {
                 return;
             }
-            if !time_to_stall(moved, now).is_zero() {
+            if !time_to_stall(moved, STALL_AFTER, now).is_zero() {
                 queue.moves(job);
                 continue;
             }

@@ -22,12 +22,14 @@ use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::Uri;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use pinfold_ipfs::kubo::dial::{DialTarget, Dialer};
 use pinfold_ipfs::kubo::pool::{self, ConnectionPool};
 use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 /// Idle connections that are kept for the next request.
 const MAX_IDLE: usize = 16;
@@ -35,6 +37,8 @@ const MAX_IDLE: usize = 16;
 const BUFFER: usize = 64 << 10;
 /// Most header lines of an answer.
 const MAX_HEADERS: usize = 128;
+/// While a request waits for its answer, the daemon is probed this often, so that later requests can avoid one that hangs.
+const SUSPECT_AFTER: Duration = Duration::from_secs(5);
 
 /// Headers that belong to one connection, not to the message (RFC 9110 7.6.1). `Expect` was answered by our
 /// own server, `Host` is the next hop's.
@@ -54,7 +58,7 @@ type Connection = pool::Connection<ResponseBody>;
 
 /// The IPFS daemon behind the proxy.
 pub(super) struct Upstream {
-    dialer: Dialer,
+    dialer: Arc<Dialer>,
     idle: Arc<ConnectionPool<ResponseBody>>,
     authorization: Option<HeaderValue>,
 }
@@ -62,7 +66,7 @@ pub(super) struct Upstream {
 impl Upstream {
     /// `authorization` is used only for this peer's own requests.
     pub(super) fn new(dialer: Dialer, authorization: Option<HeaderValue>) -> Self {
-        Upstream { dialer, idle: Arc::new(ConnectionPool::new(MAX_IDLE)), authorization }
+        Upstream { dialer: Arc::new(dialer), idle: Arc::new(ConnectionPool::new(MAX_IDLE)), authorization }
     }
 
     /// Passes a request on, and its answer back.
@@ -114,12 +118,19 @@ impl Upstream {
     }
 
     /// Sends one request to the daemon; the answer's body streams.
-    pub(super) async fn ask(&self, mut request: hyper::Request<ResponseBody>) -> Result<Response> {
+    pub(super) async fn ask(&self, request: hyper::Request<ResponseBody>) -> Result<Response> {
+        let watch = async {
+            loop {
+                runtime::sleep(SUSPECT_AFTER).await;
+                self.dialer.leave_if_hanging();
+            }
+        };
+        smol::future::or(self.exchange(request), watch).await
+    }
+
+    async fn exchange(&self, mut request: hyper::Request<ResponseBody>) -> Result<Response> {
         let path = request.uri().path().to_owned();
-        // After a failover, the pool may have connections to two boards, and an upload must stay on one.
-        if let Some(mut kept) =
-            self.idle.checkout().await.filter(|kept| kept.target == *self.dialer.current())
-        {
+        if let Some(mut kept) = self.idle.checkout(self.dialer.current()).await {
             address(&mut request, &kept.target)?;
             match kept.sender.try_send_request(request).await {
                 Ok(response) => return Ok(self.passed_back(response, kept)),

@@ -10,15 +10,15 @@ use async_io::Async;
 use futures_rustls::rustls::pki_types::ServerName;
 use futures_rustls::TlsConnector;
 use libp2p::{multiaddr::Protocol, Multiaddr};
-use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::runtime;
 use rustix::net::sockopt;
-use smol::io::{AsyncRead, AsyncWrite};
+use smol::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ use std::time::Duration;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The connect timeout while there are other addresses left to try.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A daemon that takes longer to tell its version hangs.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Idle time before TCP keepalive probes. A remote daemon that loses power does not close its connections.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -53,6 +55,7 @@ pub struct Dialer {
     targets: Vec<DialTarget>,
     /// The address that is tried first: where the last connection was made.
     first: AtomicUsize,
+    is_probing: AtomicBool,
     tls: Option<TlsConnector>,
 }
 
@@ -74,7 +77,7 @@ impl Dialer {
             }
             false => None,
         };
-        Ok(Dialer { targets, first: AtomicUsize::new(0), tls })
+        Ok(Dialer { targets, first: AtomicUsize::new(0), is_probing: AtomicBool::new(false), tls })
     }
 
     /// The address that would be tried first.
@@ -128,6 +131,42 @@ impl Dialer {
             }
         }
         Err(Error::unavailable(format!("{}; is it running?", failures.join("; "))))
+    }
+
+    /// Checks in the background that the preferred address still answers, and otherwise prefers the next one. This is for
+    /// callers whose requests may take hours, and so have no timeout.
+    pub fn leave_if_hanging(self: &Arc<Self>) {
+        if self.targets.len() == 1 || self.is_probing.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let dialer = self.clone();
+        let probe = async move {
+            let target = dialer.current();
+            if runtime::timeout(PROBE_TIMEOUT, "", dialer.probe(target))
+                .await
+                .is_err_and(|error| error.kind() == Kind::Timeout)
+            {
+                log::warn!(target: "ipfshttp", "the IPFS daemon at {} does not answer; trying the next address", target.shown);
+                dialer.report_failure(target);
+            }
+            dialer.is_probing.store(false, Ordering::Release);
+        };
+        runtime::spawn(probe).detach();
+    }
+
+    /// Any answer will do, also a demand for credentials.
+    async fn probe(&self, target: &DialTarget) -> Result<()> {
+        let mut socket = self.open(target).await?;
+        let request = format!(
+            "POST /api/v0/version HTTP/1.1\r\nHost: {}\r\nContent-Length: 0\r\n\r\n",
+            target.authority
+        );
+        let exchange = async {
+            socket.write_all(request.as_bytes()).await?;
+            socket.flush().await?;
+            socket.read_exact(&mut [0]).await
+        };
+        exchange.await.context(&target.shown)
     }
 
     /// Connects to the board that has the earlier blocks of an upload.

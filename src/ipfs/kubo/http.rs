@@ -63,6 +63,15 @@ struct CircuitBreaker {
     next: Option<Instant>,
 }
 
+#[derive(Default, PartialEq, Eq)]
+enum Pinner {
+    #[default]
+    Unknown,
+    Daemon,
+    /// With the `Server` header, which names its release.
+    Cluster(HeaderValue),
+}
+
 pub(super) struct Client {
     dialer: Dialer,
     /// The configured addresses, for messages.
@@ -71,8 +80,8 @@ pub(super) struct Client {
     slots: Arc<Semaphore>,
     breaker: Mutex<CircuitBreaker>,
     authorization: Option<HeaderValue>,
-    /// The `Server` header of the last answer to `pin/ls`, if a cluster has sent it.
-    cluster_agent: Mutex<Option<HeaderValue>>,
+    /// Who has answered the last `pin/ls`. A cluster's proxy shows itself only in the calls that it intercepts.
+    pinner: Mutex<Pinner>,
 }
 
 impl Client {
@@ -85,7 +94,7 @@ impl Client {
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             breaker: Mutex::default(),
             authorization,
-            cluster_agent: Mutex::default(),
+            pinner: Mutex::default(),
         }))
     }
 
@@ -94,14 +103,18 @@ impl Client {
         &self.shown
     }
 
-    /// Whether the proxy of a cluster has answered the last `pin/ls`. It shows itself only in the calls that it intercepts.
-    pub(super) fn is_cluster(&self) -> bool {
-        self.cluster_agent.lock().is_some()
+    /// Whether the proxy of a cluster has answered the last `pin/ls`. `None` before the first answer.
+    pub(super) fn is_cluster(&self) -> Option<bool> {
+        match *self.pinner.lock() {
+            Pinner::Unknown => None,
+            Pinner::Daemon => Some(false),
+            Pinner::Cluster(_) => Some(true),
+        }
     }
 
     /// Whether a reply comes from a proxy of the same release as the one that has answered the last `pin/ls`.
     pub(super) fn is_from_pinning_cluster(&self, reply: &Reply) -> bool {
-        reply.cluster_agent() == self.cluster_agent.lock().as_ref()
+        reply.pinner() == *self.pinner.lock()
     }
 
     /// Closes idle connections.
@@ -183,8 +196,11 @@ impl Client {
         match answered {
             Some(Ok(reply)) => {
                 self.is_up();
-                if path.starts_with("pin/ls") {
-                    *self.cluster_agent.lock() = reply.cluster_agent().cloned();
+                // A daemon says "not pinned" with status 500. Any other failure may come from a server in between.
+                let is_answer =
+                    [StatusCode::OK, StatusCode::INTERNAL_SERVER_ERROR].contains(&reply.response.status());
+                if path.starts_with("pin/ls") && is_answer {
+                    *self.pinner.lock() = reply.pinner();
                 }
                 Ok(reply)
             }
@@ -260,9 +276,7 @@ impl Client {
         body: Option<&(String, Bytes)>,
         only: Option<&DialTarget>,
     ) -> Result<(Response<Incoming>, Connection)> {
-        // After a failover, the pool may have connections to two boards, which have different blocks.
-        let wanted = only.unwrap_or_else(|| self.dialer.current());
-        let kept = self.idle.checkout().await.filter(|kept| kept.target == *wanted);
+        let kept = self.idle.checkout(only.unwrap_or_else(|| self.dialer.current())).await;
         // All calls are idempotent. Allow one retry for a pooled connection that the daemon has just closed,
         // and one for each alternative address.
         let mut retries = usize::from(kept.is_some()) + self.dialer.len() - 1;
@@ -368,7 +382,7 @@ pub(super) struct Reply {
 impl Reply {
     /// Whether the IPFS proxy of a cluster answers, pinfold's or ipfs-cluster's.
     pub(super) fn is_from_cluster(&self) -> bool {
-        self.cluster_agent().is_some()
+        self.pinner() != Pinner::Daemon
     }
 
     /// The configured address that has answered.
@@ -380,9 +394,10 @@ impl Reply {
         self.response.headers().get(HELD_BY).map(HeaderValue::as_bytes)
     }
 
-    fn cluster_agent(&self) -> Option<&HeaderValue> {
+    fn pinner(&self) -> Pinner {
         let mut servers = self.response.headers().get_all(header::SERVER).iter();
-        servers.find(|server| server.as_bytes().starts_with(b"ipfs-cluster/"))
+        let cluster = servers.find(|server| server.as_bytes().starts_with(b"ipfs-cluster/"));
+        cluster.cloned().map_or(Pinner::Daemon, Pinner::Cluster)
     }
 
     async fn checked(self, limit: Duration) -> Result<Reply> {

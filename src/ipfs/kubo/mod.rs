@@ -498,8 +498,11 @@ impl Ipfs for Kubo {
         self.serves_its_blocks().await
     }
 
-    fn is_cluster(&self) -> bool {
-        self.client.is_cluster()
+    async fn is_cluster(&self) -> Result<bool> {
+        if self.client.is_cluster().is_none() {
+            self.is_pinned(&hash::cid_of(1, hash::RAW, b""), PinMode::Direct).await?;
+        }
+        Ok(self.client.is_cluster() == Some(true))
     }
 
     async fn release_upload_holds(&self, tokens: &[u64]) -> Result<UploadHolds> {

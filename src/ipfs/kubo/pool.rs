@@ -64,11 +64,12 @@ impl<B> ConnectionPool<B> {
     }
 
     /// Takes a ready connection from the pool. One that was just returned may still be finishing its last
-    /// response; waiting for that is cheaper than reconnecting.
-    pub async fn checkout(&self) -> Option<Connection<B>> {
+    /// response; waiting for that is cheaper than reconnecting. Connections to other addresses are closed: they
+    /// date from before a failover, and lead to a board with other blocks.
+    pub async fn checkout(&self, target: &DialTarget) -> Option<Connection<B>> {
         loop {
             let (since, mut connection) = self.idle.lock().pop()?;
-            if since.elapsed() >= IDLE_TIME || connection.sender.is_closed() {
+            if connection.target != *target || since.elapsed() >= IDLE_TIME || connection.sender.is_closed() {
                 continue;
             }
             let ready = smol::future::or(async { connection.sender.ready().await.is_ok() }, async {

@@ -683,3 +683,18 @@ fn unpinning_can_be_disallowed() {
     assert!(error.message().contains("unpin_disable"), "{error}");
     assert_eq!(fake.count("pin/rm"), 0);
 }
+
+#[test]
+fn a_daemon_is_asked_whether_it_is_a_cluster_until_it_has_answered() {
+    let proxy = "HTTP/1.1 200 OK\r\nServer: ipfs-cluster/ipfsproxy/1.1.0\r\nContent-Length: 0\r\n\r\n";
+    for (reply, answer, calls) in [
+        (ScriptedReply::Raw(proxy.into()), Some(true), 1),
+        (not_pinned(), Some(false), 1),
+        (ScriptedReply::Status(502, "Bad Gateway".into()), None, 2),
+    ] {
+        let fake = FakeDaemon::start(&[("pin/ls", reply)]);
+        let kubo = kubo(&fake);
+        assert_eq!([(); 2].map(|()| block_on(kubo.is_cluster()).ok()), [answer; 2]);
+        assert_eq!(fake.count("pin/ls"), calls);
+    }
+}

@@ -52,11 +52,12 @@ impl Kubo {
         }
         let mut walk = DagWalk::new();
         walk.begin(*root);
-        let (mut found, mut failed_read) = (StoredDag::MayBeWhole, None);
+        let (mut found, mut failed_read, mut has_skipped_links) = (StoredDag::MayBeWhole, None, false);
         while let Some(cid) = walk.next_unvisited() {
             match self.read_if_available(&cid).await {
-                // Kubo may be able to follow links that pinfold cannot.
-                Ok(Some(block)) if mode == PinMode::Recursive => _ = walk.arrived(&cid, &block),
+                Ok(Some(block)) if mode == PinMode::Recursive => {
+                    has_skipped_links |= walk.arrived(&cid, &block).is_err()
+                }
                 Ok(Some(_)) => {}
                 Ok(None) => {
                     if cid != *root {
@@ -68,11 +69,32 @@ impl Kubo {
                     failed_read.get_or_insert(error);
                 }
                 Err(error) if error.kind() == Kind::Corrupt => found = StoredDag::Unusable,
-                Err(error) if is_unsupported(&error) => {}
+                Err(error) if is_unsupported(&error) => has_skipped_links |= mode == PinMode::Recursive,
                 Err(error) => return Err(error),
             }
         }
+        if has_skipped_links && !self.is_cluster().await? {
+            if let Some(missing) = self.ask_for_missing_block(root).await {
+                self.missing.remember(*root, missing);
+                return Ok(StoredDag::Incomplete(missing));
+            }
+        }
         failed_read.map_or(Ok(found), Err)
+    }
+
+    /// Has Kubo walk a DAG, since it may follow links that pinfold cannot. Returns a block that is certainly missing.
+    async fn ask_for_missing_block(&self, root: &Cid) -> Option<Cid> {
+        let (path, limit) =
+            (format!("dag/stat?arg={root}&offline=true&progress=true"), self.config.ipfs_request_timeout);
+        let walk = async {
+            let mut reply = self.client.call(&path, limit).await?;
+            while reply.chunk(limit).await?.is_some() {}
+            Ok(())
+        };
+        let walked: Result<()> = walk.await;
+        let error = walked.err().filter(|error| error.kind() == Kind::NotFound)?;
+        let missing = error.message().rsplit_once("could not find ")?.1.parse().ok()?;
+        (self.read_if_available(&missing).await == Ok(None)).then_some(missing)
     }
 
     /// `None` if the daemon lacks the block, or would never pin it: because of its hash, or because of a denylist.

@@ -2,7 +2,7 @@
 
 use super::answers::{PinsAnswer, WantlistAnswer};
 use super::{errors, pin_path, Kubo};
-use crate::{LocalPinOutcome, OnMissingBlock, PinProgress, StoredDag};
+use crate::{Ipfs as _, LocalPinOutcome, OnMissingBlock, PinProgress, StoredDag};
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
@@ -27,9 +27,10 @@ impl Kubo {
         if self.is_pinned(cid, PinMode::Recursive).await? {
             return Ok(LocalPinOutcome::Pinned);
         }
+        let is_cluster = self.is_cluster().await?;
         let begun = self.begin_pin("&offline=true", cid, mode).await;
         let has_begun = begun.is_ok();
-        if has_begun && on_missing == OnMissingBlock::LeaveToCluster && self.client.is_cluster() {
+        if has_begun && on_missing == OnMissingBlock::LeaveToCluster && is_cluster {
             return Ok(LocalPinOutcome::Recorded);
         }
         let last_progress = Arc::new(Mutex::new(Instant::now()));
@@ -37,7 +38,12 @@ impl Kubo {
         let progress: PinProgress = Arc::new(move |_| *noted.lock() = Instant::now());
         let pinning = async { self.follow_pin(begun?, cid, false, &progress).await };
         let giving_up = async {
-            if on_missing != OnMissingBlock::Wait && self.stalls_incomplete(cid, mode, &last_progress).await {
+            if on_missing != OnMissingBlock::GiveUpAtOnce {
+                until_stalled(&last_progress).await;
+            }
+            if on_missing != OnMissingBlock::Wait
+                && matches!(self.read_stored_blocks(cid, mode).await, Ok(StoredDag::Incomplete(_)))
+            {
                 return Err(Error::timeout(format!("a block of {cid} is missing")));
             }
             std::future::pending().await
@@ -47,7 +53,7 @@ impl Kubo {
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             // A lower cluster records a pin before it reports progress. Asked for none, it answers right after that, even if
             // its boards fail at once.
-            Err(_) if self.client.is_cluster() => {
+            Err(_) if is_cluster => {
                 let limit = self.config.ipfs_request_timeout;
                 let is_recorded =
                     has_begun || self.ask::<PinsAnswer>(&pin_path(cid, mode), limit).await.is_ok();
@@ -57,16 +63,6 @@ impl Kubo {
             Err(error) if errors::is_disk_error(&error) => Ok(LocalPinOutcome::DiskError),
             Err(_) => Ok(LocalPinOutcome::Refused),
         }
-    }
-
-    /// Waits until a pin stalls, and returns whether a block is certainly missing. Reading the blocks of every pin would
-    /// take much longer than pinning them.
-    async fn stalls_incomplete(&self, cid: &Cid, mode: PinMode, last_progress: &Mutex<Instant>) -> bool {
-        let time_to_stall = || SUSPECT_AFTER.checked_sub(last_progress.lock().elapsed());
-        while let Some(left) = time_to_stall() {
-            runtime::sleep(left).await;
-        }
-        matches!(self.read_stored_blocks(cid, mode).await, Ok(StoredDag::Incomplete(_)))
     }
 
     /// See [`crate::Ipfs::is_fetching_in_vain`].
@@ -90,5 +86,13 @@ impl Kubo {
             .ask::<WantlistAnswer>("bitswap/wantlist", self.config.ipfs_request_timeout)
             .await?
             .into_cids())
+    }
+}
+
+/// Reading the blocks of every pin would take much longer than pinning them.
+async fn until_stalled(last_progress: &Mutex<Instant>) {
+    let time_to_stall = || SUSPECT_AFTER.checked_sub(last_progress.lock().elapsed());
+    while let Some(left) = time_to_stall() {
+        runtime::sleep(left).await;
     }
 }

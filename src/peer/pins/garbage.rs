@@ -185,14 +185,20 @@ impl PinService {
         })
         .await?;
         self.compare_with_daemon().await?;
+        let is_cluster = self.local.ipfs.is_cluster().await?;
         // These steps can take hours, so they neither precede a certain refusal nor hold up uploads.
         drop(self.uploads.refuse_uploads()?);
         self.check_links().await?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued").await?;
         let mut failures = PinFailures::default();
-        self.pin_what_is_here(Pass::First, &mut failures).await?;
+        self.pin_what_is_here(Pass::Early, &mut failures).await?;
         self.local.tracker().wait_for_fetches().await;
-        let is_held_below = self.lower_cluster_holds_uploads().await;
+        // The pins that were made meanwhile would prolong the last pass.
+        self.pin_what_is_here(Pass::Early, &mut failures).await?;
+        if !is_cluster {
+            self.local.tracker().finish_fetches().await;
+        }
+        let is_held_below = is_cluster && self.lower_cluster_holds_uploads().await;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
         let turn = wait_for_turn(TURN_TIMEOUT, || async {
             // The first check keeps this wait from turning away the puts of an upper cluster.
@@ -201,7 +207,7 @@ impl PinService {
             self.check_upload_hold().await.map(|()| turn)
         });
         let mut turn = Some(turn.await?);
-        self.protect_unpinned_content(&mut failures).await?;
+        self.protect_unpinned_content(Pass::Last { is_held_below }, &mut failures).await?;
         if is_held_below {
             turn = None;
             if let Err(error) = self.release_lower_holds().await {
@@ -209,7 +215,7 @@ impl PinService {
             }
         }
         // Not earlier: until now, the tracker saves the content of new pins. A lower cluster takes pins while it collects.
-        let mut pause = (!self.local.ipfs.is_cluster()).then(|| self.local.tracker().pause_jobs());
+        let mut pause = (!is_cluster).then(|| self.local.tracker().put_off_fetches());
         let removed = self.local.ipfs.gc().await?;
         let removed = removed.inspect(move |_| {
             // The daemon has begun. From here on, the pace depends on the client, which must not hold up pins.
@@ -226,14 +232,14 @@ impl PinService {
     }
 
     /// The last pass covers the plain pins that this board is to hold, and the check covers all others.
-    async fn protect_unpinned_content(&self, failures: &mut PinFailures) -> Result<()> {
+    async fn protect_unpinned_content(&self, last: Pass, failures: &mut PinFailures) -> Result<()> {
         let applied = self.local.state.applied().index;
-        self.pin_what_is_here(Pass::Last, failures).await?;
+        self.pin_what_is_here(last, failures).await?;
         self.check_no_last_copies(failures).await?;
         // Both have skipped a pin that was given to this board between them.
         if self.local.state.applied().index != applied {
             let at_risk = failures.count_at_risk();
-            self.pin_what_is_here(Pass::Last, failures).await?;
+            self.pin_what_is_here(last, failures).await?;
             if failures.count_at_risk() > at_risk {
                 self.check_no_last_copies(failures).await?;
             }

@@ -43,8 +43,11 @@ impl PinService {
         let (mut backoff, mut failures) = (Backoff::new(FIRST_PAUSE, LONGEST_PAUSE), 0_u32);
         while self.local.ipfs.embedded().is_none() {
             let began = Instant::now();
-            let attempt =
-                if self.local.ipfs.is_cluster() { self.release_lower_holds().await } else { Ok(()) };
+            let attempt = if self.local.ipfs.is_cluster().await == Ok(true) {
+                self.release_lower_holds().await
+            } else {
+                Ok(())
+            };
             failures = if attempt.is_ok() { 0 } else { failures.saturating_add(1) };
             if let Err(error) = attempt {
                 let is_news = failures % WARN_EVERY == WARN_AFTER;
@@ -65,7 +68,7 @@ impl PinService {
     /// Call it for the blocks of each upload. Adding content again need not change its pin, which the lower cluster may
     /// have lost.
     pub fn note_uploaded<'a>(&self, blocks: impl IntoIterator<Item = &'a Cid>) {
-        if self.local.ipfs.is_cluster() {
+        if self.local.ipfs.embedded().is_none() {
             for cid in blocks.into_iter().filter(|cid| !matches!(self.local.find(cid), Ok(None))) {
                 self.local.state.touch_pin(&cid.to_bytes());
             }
@@ -74,8 +77,7 @@ impl PinService {
 
     /// Whether every board of a lower cluster protects this peer's uploads from its own collections.
     pub(super) async fn lower_cluster_holds_uploads(&self) -> bool {
-        let ipfs = &self.local.ipfs;
-        ipfs.is_cluster() && ipfs.release_upload_holds(&[]).await.is_ok_and(|holds| holds.is_on_all_boards)
+        self.local.ipfs.release_upload_holds(&[]).await.is_ok_and(|holds| holds.is_on_all_boards)
     }
 
     pub(super) async fn release_lower_holds(&self) -> Result<()> {

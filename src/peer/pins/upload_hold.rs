@@ -170,11 +170,7 @@ impl PinService {
         if !self.has_upload_hold().await? {
             return Ok(false);
         }
-        if self.local.ipfs.embedded().is_none() && !self.local.ipfs.is_cluster() {
-            // A lower cluster shows itself only in its first answer to this call.
-            self.local.ipfs.pin_state(&cid).await?;
-        }
-        if self.local.ipfs.is_cluster() {
+        if self.local.ipfs.is_cluster().await? {
             if let Some(below) = self.local.ipfs.find_held_block(&cid).await? {
                 // Only this board's hold keeps the one of a silent board below it.
                 return Ok(below.is_held || below.has_silent_boards);

@@ -18,13 +18,16 @@ const MAX_AT_RISK: usize = 5_000;
 /// A failure that has taken this long is not worth repeating while uploads are refused.
 const SLOW_FAILURE: Duration = Duration::from_secs(1);
 
-/// A collection goes through the waiting pins at least twice.
+/// A collection goes through the waiting pins at least three times.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
     /// Uploads go on meanwhile, so this pass may take a second for each incomplete pin.
-    First,
-    /// Uploads are refused meanwhile.
-    Last,
+    Early,
+    /// Uploads are refused meanwhile, so this pass waits for no block.
+    Last {
+        /// A lower cluster with upload holds also spares the blocks of each pin that it has recorded.
+        is_held_below: bool,
+    },
 }
 
 /// Why the daemon has not pinned content that it may have in full.
@@ -116,12 +119,18 @@ impl PinService {
         let ipfs = &self.local.ipfs;
         let Some(pin) = self.local.find(&cid)? else { return Ok(None) };
         let state = ipfs.pin_state(&cid).await?;
-        if !ipfs.is_cluster() && self.is_plain_fetch(&pin)? {
+        let is_cluster = ipfs.is_cluster().await?;
+        if !is_cluster && self.is_plain_fetch(&pin)? {
             return Ok(self.pin_plain_fetch(&pin, state, pass).await?.map(Failure::AtRisk));
         }
+        let on_missing = match pass {
+            Pass::Last { is_held_below: true } => OnMissingBlock::LeaveToCluster,
+            Pass::Last { .. } if !is_cluster => OnMissingBlock::GiveUpAtOnce,
+            _ => OnMissingBlock::GiveUp,
+        };
         let began = Instant::now();
-        let outcome = self.local.tracker().pin_if_here(&cid, pin.mode, OnMissingBlock::GiveUp).await?;
-        if ipfs.is_cluster() && outcome == LocalPinOutcome::Refused {
+        let outcome = self.local.tracker().pin_if_here(&cid, pin.mode, on_missing).await?;
+        if is_cluster && outcome == LocalPinOutcome::Refused {
             // Its blocks may be on another board of that cluster than the one that answers now.
             return Ok(Some(Failure::AtRisk(Risk {
                 cause: format!("is a cluster that does not accept the pin of {cid} now"),
@@ -138,7 +147,7 @@ impl PinService {
             return Ok(None);
         }
         // Kubo does not say that a block below the root is missing, but waits for it, so it is asked only once.
-        let was_asked = has_root_pin || pass == Pass::Last;
+        let was_asked = has_root_pin || pass != Pass::Early;
         if pin.mode == PinMode::Recursive && !(was_asked && self.lacks_block(cid, PinMode::Recursive).await) {
             match self.pin_if_whole(cid, PinMode::Recursive).await? {
                 PinAttempt::Pinned => return Ok(None),

@@ -270,6 +270,12 @@ impl SlowPin {
         SlowPin { cid, child, block, pipe, text }
     }
 
+    fn hand_over(self, board: &Peer, kubo: &KuboDaemon, text: &'static str) -> SlowPin {
+        let next = SlowPin::start(board, kubo, text);
+        self.finish();
+        next
+    }
+
     fn finish(self) -> String {
         let whole = self.block.with_extension("whole");
         std::fs::write(&whole, self.text)
@@ -278,6 +284,34 @@ impl SlowPin {
         drop(self.pipe);
         self.cid
     }
+}
+
+/// Starts a collection, and returns when it has finished its first wait for fetches.
+fn hold_up_second_pass(board: &Peer, kubo: &KuboDaemon) -> (Child, SlowPin) {
+    let first = SlowPin::start(board, kubo, "holds up the first pass");
+    let collection = start_collection(board);
+    becomes(true, || is_pinning_for_collection(kubo, &first.cid));
+    let second = first.hand_over(board, kubo, "holds up the second pass");
+    becomes(true, || has_been_called(kubo, &["block/get", &second.child]));
+    (collection, second)
+}
+
+fn hold_up_last_pass(board: &Peer, kubo: &KuboDaemon) -> (Child, SlowPin) {
+    let (collection, second) = hold_up_second_pass(board, kubo);
+    let last = second.hand_over(board, kubo, "holds up the last pass");
+    becomes(true, || has_been_called(kubo, &["block/get", &last.child]));
+    board.refuses(&["add", kubo.folder().join("links").to_str().expect("UTF-8")], "collecting garbage");
+    (collection, last)
+}
+
+/// Pins a list of these texts, which Kubo does not have yet. Returns its CID.
+fn start_fetch(fold: &NodeCluster, texts: &[String]) -> String {
+    let hash = |text: &String| fold.kubos[0].add(text.as_bytes(), &["--only-hash", "--raw-leaves"]);
+    let parts = Vec::from_iter(texts.iter().map(hash));
+    let root = put_links(fold, &Vec::from_iter(parts.iter().map(String::as_str)));
+    fold.peer(0).does(&["pin", "add", "--no-status", &root]);
+    fold.peer(0).wait_status(&root, "pinning", 1);
+    root
 }
 
 #[test]
@@ -483,12 +517,7 @@ fn a_board_that_becomes_a_holder_during_a_collection_keeps_its_part() {
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
     let root = put_links(&fold, &[&cid_of(1)]);
     board.json("POST", &format!("/pins/{root}?replication=1&user-allocations={}", fold.peer(1).id()));
-    let first = SlowPin::start(board, kubo, "holds up the first pass");
-    let collection = start_collection(board);
-    becomes(true, || is_pinning_for_collection(kubo, &first.cid));
-    let last = SlowPin::start(board, kubo, "holds up the last pass");
-    first.finish();
-    becomes(true, || has_been_called(kubo, &["block/get", &last.child]));
+    let (collection, last) = hold_up_last_pass(board, kubo);
     board.json("POST", &format!("/pins/{root}?replication=-1"));
     last.finish();
     assert!(succeeds_in_time(collection));
@@ -554,4 +583,60 @@ fn a_collection_lets_an_update_finish_whose_root_has_arrived_late() {
     put_block(&fold, "a late part", &[]);
     assert!(succeeds_in_time(collection));
     assert!(kubo.has_pinned(&new, "recursive"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn uploads_go_on_while_a_collection_waits_for_a_fetch_that_began_after_it() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let (collection, second) = hold_up_second_pass(board, kubo);
+    let texts = Vec::from_iter((0..8).map(|number| format!("part {number}")));
+    let root = start_fetch(&fold, &texts);
+    put_block(&fold, &texts[0], &[]);
+    second.finish();
+    for text in &texts[1..] {
+        // The pace of the source.
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        board.put(&text.replace(' ', "-"), &format!("an upload before {text}"));
+        put_block(&fold, text, &[]);
+    }
+    assert!(succeeds_in_time(collection));
+    assert!(kubo.has_pinned(&root, "recursive"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn no_fetch_prolongs_the_part_of_a_collection_that_refuses_uploads() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let (mut collection, last) = hold_up_last_pass(board, kubo);
+    let texts = Vec::from_iter((0..20).map(|number| format!("part {number}")));
+    let root = start_fetch(&fold, &texts);
+    last.finish();
+    let mut unsent = texts.iter();
+    while collection.try_wait().expect("a child").is_none() {
+        put_block(&fold, unsent.next().expect("the collection has waited for the whole fetch"), &[]);
+        // The pace of the source.
+        std::thread::sleep(std::time::Duration::from_secs(1));
+    }
+    assert!(succeeds_in_time(collection));
+    for text in &texts {
+        put_block(&fold, text, &[]);
+    }
+    board.wait_status(&root, "pinned", 1);
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_does_not_wait_for_a_dead_link_that_only_kubo_can_follow() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let large = json!([{ "/": cid_of(1) }, "x".repeat(5 << 20)]).to_string();
+    let large = put_block(&fold, &large, &["--cid-codec=dag-json", "--allow-big-block"]);
+    for root in [&put_links(&fold, &[&large]), &large] {
+        board.does(&["pin", "add", "--no-status", root]);
+    }
+    assert!(collects_in_time(board));
+    assert!(kubo.has_pinned(&large, "direct"));
 }

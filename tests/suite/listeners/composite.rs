@@ -10,7 +10,7 @@ use std::io::Write as _;
 use std::process::Stdio;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
-use support::proxied::{behind, ipfs_fed, ipfs_ok, proxy_of, Proxied};
+use support::proxied::{behind, ipfs, ipfs_fed, ipfs_ok, proxy_of, Proxied};
 use support::wait_for;
 
 /// A bottom-level cluster whose embedded nodes have a short pin timeout.
@@ -635,6 +635,24 @@ fn an_upper_peer_leaves_a_lower_board_that_hangs() {
     });
     top.put("after", "through the second board");
     lower.peers[0].signal("CONT");
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn forwarded_calls_leave_a_lower_board_that_hangs() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = Cluster::of(3);
+    let upper = above(&[&lower]);
+    let top = &upper.peers[0];
+    let cid = lower.peers[1].put("letter", "on all boards");
+    lower.peers[1].wait_status(&cid, "pinned", 3);
+    assert_eq!(ipfs_ok(top, &["cat", &cid]), "on all boards");
+    lower.peers[0].signal("STOP");
+    let mut stuck = ipfs(top, &["cat", &cid]).stdout(Stdio::null()).spawn().expect("ipfs starts");
+    support::files::becomes(true, || top.log().contains("trying the next address"));
+    assert_eq!(ipfs_ok(top, &["cat", &cid]), "on all boards");
+    lower.peers[0].signal("CONT");
+    assert!(stuck.wait().expect("ended").success());
 }
 
 #[test]

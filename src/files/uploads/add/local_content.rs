@@ -37,7 +37,7 @@ impl FileService {
             ..self.pins.options_of(&cid, options.clone())?
         };
         let mut upload = BlockUpload::from_here(self, planned).await?;
-        match copy_dag(&*self.uploaded_blocks()?, cid, uploaded, upload.sink()).await {
+        match copy_dag(&*self.uploaded_blocks().await?, cid, uploaded, upload.sink()).await {
             // The other holders fetch such content.
             Err(error) if self.local.ipfs.embedded().is_none() && is_unsupported(&error) => {}
             copied => copied?,
@@ -53,11 +53,10 @@ impl FileService {
     /// Has Kubo pin what was uploaded now, since a collection on Kubo itself could come before the tracker's turn.
     async fn pin_in_kubo(&self, pin: &Pin, mode: PinMode) -> Result<()> {
         let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
-        if ipfs.embedded().is_some() || ipfs.is_cluster() {
-            return Ok(());
-        }
-        // A lower cluster shows itself only in its first answer to this call.
-        if ipfs.pin_state(cid).await? == IpfsPin::Recursive || ipfs.is_cluster() {
+        if ipfs.embedded().is_some()
+            || ipfs.is_cluster().await?
+            || ipfs.pin_state(cid).await? == IpfsPin::Recursive
+        {
             return Ok(());
         }
         if pin.is_allocated_to(&self.local.me) {
@@ -95,9 +94,9 @@ impl FileService {
         )))
     }
 
-    fn uploaded_blocks(&self) -> Result<Arc<dyn BlockGetter>> {
+    async fn uploaded_blocks(&self) -> Result<Arc<dyn BlockGetter>> {
         // The proxy may have sent the blocks to another board of a lower cluster than the one that answers here.
-        let blocks = if self.local.ipfs.is_cluster() {
+        let blocks = if self.local.ipfs.is_cluster().await? {
             Arc::new(TimeoutGetter(self.local.ipfs.block_reader(true)?))
         } else {
             self.local.ipfs.block_reader(false)?
@@ -111,13 +110,7 @@ impl FileService {
         if self.local.ipfs.embedded().is_some() {
             return Ok(uploaded);
         }
-        let mut root = self.uploaded_blocks()?.get(cid).await;
-        if root.as_ref().is_err_and(|error| error.kind() == Kind::NotFound) {
-            // A lower cluster shows itself only in its first answer to this call.
-            self.local.ipfs.pin_state(cid).await?;
-            root = self.uploaded_blocks()?.get(cid).await;
-        }
-        let is_leaf = match root {
+        let is_leaf = match self.uploaded_blocks().await?.get(cid).await {
             Err(error) if is_unsupported(&error) => false,
             block => links_of(cid, &block?).is_ok_and(|links| links.is_empty()),
         };

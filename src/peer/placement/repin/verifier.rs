@@ -255,7 +255,7 @@ impl CopyVerifier {
         let ipfs = &self.service.local.ipfs;
         // A lower cluster reports no pin while its holders are off, and the contacted board may only have fetched the blocks.
         Ok(ipfs.verify(cid, mode).await?
-            && (!ipfs.is_cluster() || covers(ipfs.pin_state(cid).await?, mode, None)))
+            && (!ipfs.is_cluster().await? || covers(ipfs.pin_state(cid).await?, mode, None)))
     }
 }
 
