@@ -213,6 +213,7 @@ fn nothing_that_was_put_is_collected_if_kubo_has_no_room_for_pins() {
     fold.kubos[0].kill();
 }
 
+/// Kubo soon forgets a call that has ended, so this suits only calls that last.
 fn has_been_called(kubo: &KuboDaemon, words: &[&str]) -> bool {
     let calls = kubo.ok(&["diag", "cmds", "--verbose"]);
     calls.lines().any(|call| words.iter().all(|word| call.contains(word)))
@@ -300,7 +301,6 @@ fn hold_up_last_pass(board: &Peer, kubo: &KuboDaemon) -> (Child, SlowPin) {
     let (collection, second) = hold_up_second_pass(board, kubo);
     let last = second.hand_over(board, kubo, "holds up the last pass");
     becomes(true, || has_been_called(kubo, &["block/get", &last.child]));
-    board.refuses(&["add", kubo.folder().join("links").to_str().expect("UTF-8")], "collecting garbage");
     (collection, last)
 }
 
@@ -366,8 +366,10 @@ fn a_collection_waits_for_an_upload_that_began_after_it() {
         let mut upload =
             ipfs(board, &["add", "-Q"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let content = Vec::from_iter((0..2_000_000).flat_map(u32::to_le_bytes));
+        let blocks = || kubo.ok(&["refs", "local"]).lines().count();
+        let before = blocks();
         upload.stdin.as_ref().unwrap().write_all(&content).unwrap();
-        becomes(true, || has_been_called(kubo, &["block/put"]));
+        becomes(true, || blocks() > before);
         // The collection's first pass ends with this pin.
         let root = slow.finish();
         becomes(true, || kubo.has_pinned(&root, "recursive"));
@@ -611,12 +613,13 @@ fn no_fetch_prolongs_the_part_of_a_collection_that_refuses_uploads() {
     let Some(fold) = patient() else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
     let (mut collection, last) = hold_up_last_pass(board, kubo);
+    board.refuses(&["add", kubo.folder().join("links").to_str().expect("UTF-8")], "collecting garbage");
     let texts = Vec::from_iter((0..20).map(|number| format!("part {number}")));
     let root = start_fetch(&fold, &texts);
     last.finish();
-    let mut unsent = texts.iter();
+    let mut unsent = texts[1..].iter();
     while collection.try_wait().expect("a child").is_none() {
-        put_block(&fold, unsent.next().expect("the collection has waited for the whole fetch"), &[]);
+        put_block(&fold, unsent.next().expect("the collection waits for as long as blocks arrive"), &[]);
         // The pace of the source.
         std::thread::sleep(std::time::Duration::from_secs(1));
     }

@@ -591,7 +591,8 @@ fn assert_upload_is_not_split(top: &Peer, lower: &mut Cluster) {
     let mut add = support::proxied::ipfs(top, &["add", "-Q"]);
     let mut add = add.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("ipfs starts");
     let mut input = add.stdin.take().expect("piped");
-    let part = |seed: u32| Vec::from_iter((0..2_000_000).flat_map(|n: u32| (n + (seed << 24)).to_le_bytes()));
+    // The last 4 MiB or so may wait in the upper peer for more input.
+    let part = |seed: u32| Vec::from_iter((0..3_000_000).flat_map(|n: u32| (n + (seed << 24)).to_le_bytes()));
     input.write_all(&part(1)).expect("sent");
     // A put that is cut off would fail the upload anyway, so wait for a pause.
     support::files::becomes(true, || {
