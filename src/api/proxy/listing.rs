@@ -8,7 +8,7 @@
 //! ([`indirect`](super::indirect)).
 
 use super::paths::path;
-use super::{responses, Proxy, ProxyCall};
+use super::{responses, upper_pins, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::{streamed, Response};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content;
 use pinfold_base::types::json;
 use pinfold_cluster::PinHealth;
-use pinfold_files::PinView;
+use pinfold_files::{Files, PinView};
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::StatusFilter;
 use serde::Serialize;
@@ -131,10 +131,12 @@ impl Proxy {
         }
         let files = self.files(call);
         let pins = if call.composite { kept(files.pins()?).await? } else { files.pins()?.all() };
+        let is_upper_peer = call.is_upper_peer;
         let pins = pins.filter(move |pin| {
             let named = |pin: &Pin| part.as_ref().is_none_or(|part| pin.name.contains(part));
-            let listed =
-                pin.as_ref().map_or(true, |pin| wanted.matches(pin) && named(pin) && files.is_pinned(pin));
+            let listed = pin.as_ref().map_or(true, |pin| {
+                wanted.matches(pin) && named(pin) && is_listed(&files, pin, is_upper_peer)
+            });
             std::future::ready(listed)
         });
         match streamed {
@@ -157,7 +159,7 @@ impl Proxy {
         };
         // Clients match on "is not pinned".
         let not_pinned = || Error::not_found(format!("Error: path '{text}' is not pinned"));
-        let pin = files.pins()?.find(&cid)?.filter(|pin| files.is_pinned(pin));
+        let pin = files.pins()?.find(&cid)?.filter(|pin| is_listed(&files, pin, call.is_upper_peer));
         if let Some(pin) = pin.as_ref().filter(|pin| wanted.matches(pin)) {
             if call.composite && !matches!(files.pins()?.holding(&cid).await?, Some((_, PinHealth::Held))) {
                 return Err(not_pinned());
@@ -171,6 +173,14 @@ impl Proxy {
         }
         let root = self.pinned_through(&cid, files).await?.ok_or_else(not_pinned)?;
         Ok(show.below(&cid, &root))
+    }
+}
+
+fn is_listed(files: &Files, pin: &Pin, is_upper_peer: bool) -> bool {
+    if is_upper_peer {
+        upper_pins::is_lasting(pin)
+    } else {
+        files.is_pinned(pin)
     }
 }
 

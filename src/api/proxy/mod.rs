@@ -42,6 +42,7 @@ mod repo;
 mod responses;
 mod transfers;
 mod unchecked;
+mod upper_pins;
 
 use super::query::{decode, Query};
 use super::Backend;
@@ -186,6 +187,8 @@ struct ProxyCall {
     query: Query,
     /// Whether the client is a parent cluster (see [`COMPOSITE`]), or is treated as one.
     composite: bool,
+    /// Whether the client says that it is one.
+    is_upper_peer: bool,
     parts: Parts,
     body: Body,
 }
@@ -194,7 +197,7 @@ impl ProxyCall {
     fn new(argument: Option<String>, parts: Parts, body: Body) -> Result<ProxyCall> {
         let query = Query::parse(&long_query::query(&parts))?;
         let composite = parts.headers.contains_key(COMPOSITE);
-        Ok(ProxyCall { argument, piped: Vec::new(), query, composite, parts, body })
+        Ok(ProxyCall { argument, piped: Vec::new(), query, composite, is_upper_peer: composite, parts, body })
     }
 
     /// The arguments, the one in the path first.

@@ -6,7 +6,7 @@
 //! upon.
 
 use super::paths::{path, pin_path};
-use super::{responses, Proxy, ProxyCall};
+use super::{responses, upper_pins, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use cid::Cid;
@@ -61,7 +61,13 @@ impl Proxy {
         for (cid, options) in cids.iter().zip(&options) {
             files.check_pinning(*cid, options).await?;
         }
-        if direct {
+        if call.is_upper_peer {
+            self.cluster.local().catch_up().await?;
+            for (cid, wanted) in cids.iter().zip(&mut options) {
+                upper_pins::prepare(view, *cid, wanted).await?;
+            }
+        }
+        if options.iter().any(|wanted| wanted.mode == PinMode::Direct) {
             self.none_recursive(view, &cids).await?;
         }
         if !progress && !self.only_held_pins {
@@ -106,6 +112,9 @@ impl Proxy {
         let unpin = |cid: Cid| {
             let files = &files;
             async move {
+                if call.is_upper_peer {
+                    return files.unpin_plain(cid).await;
+                }
                 // The claim of a replaced pin is not the direct pin beside it.
                 if !recursive && files.pins()?.find(&cid)?.is_some_and(|pin| pin.is_direct_later()) {
                     return files.end_request(RequestId { cid, id: 0 }).await;

@@ -8,12 +8,13 @@
 //! It must never mistake an earlier attempt's error for one of the current attempt, poll the IPFS nodes twice
 //! a second, or wait for a peer that is known to be dead.
 
+use super::status::STATUS_ONE;
 use super::PinService;
 use crate::pins::options::PinOptions;
 use crate::placement::copies::{CopyCounts, HolderStatus};
 use crate::rpc::{cid_of, Handlers};
 use cid::Cid;
-use futures::stream::{self, BoxStream};
+use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
@@ -33,6 +34,8 @@ const FIRST_REPORT_DELAY: Duration = Duration::from_millis(20);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// How long a holder may take to report its progress.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// An upper peer waits only three seconds for a status, and must not notice one holder that hangs.
+const LATE_REPLY: Duration = Duration::from_secs(1);
 /// An error from before the new attempt is ignored for this long; by then the retry should have begun.
 const OLD_ERROR_GRACE: Duration = Duration::from_secs(5);
 
@@ -104,10 +107,17 @@ impl PinHealth {
     /// The verdict for pin listings, where one good copy counts as held while others are in progress.
     pub fn of(pin: &Pin, info: &GlobalPinInfo) -> PinHealth {
         let holders = info.peer_map.values().filter(|p| p.status != TrackerStatus::Remote);
-        let holding =
-            judge(pin.replication_min, holders.clone().map(|p| (&*p.peername, p.status, &*p.error)));
-        match holding {
-            PinHealth::Waiting if holders.clone().any(|p| p.status == TrackerStatus::Pinned) => {
+        PinHealth::listed(pin, holders.map(|p| (&*p.peername, p.status, &*p.error)))
+    }
+
+    fn listed<'a>(
+        pin: &Pin,
+        holders: impl Iterator<Item = (&'a str, TrackerStatus, &'a str)> + Clone,
+    ) -> PinHealth {
+        match judge(pin.replication_min, holders.clone()) {
+            PinHealth::Waiting
+                if holders.into_iter().any(|(_, status, _)| status == TrackerStatus::Pinned) =>
+            {
                 PinHealth::Held
             }
             other => other,
@@ -117,11 +127,43 @@ impl PinHealth {
 
 impl PinService {
     /// Whether a pin of the shared state is kept, asking every holder to compare with its IPFS node; `None`
-    /// for what is not in the state.
+    /// for what is not in the state. Once a holder has it, the others count as silent unless they answer soon.
     #[boxed]
     pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, PinHealth)>> {
         let Some(pin) = self.local.find(cid)? else { return Ok(None) };
-        let holding = PinHealth::of(&pin, &self.status(cid, false).await?);
+        let (key, alive) = (&cid.to_bytes(), self.metrics.alive());
+        let mut silent = self.local.consensus.members();
+        silent.retain(|member| member.is_to_hold(&pin));
+        let peers = Vec::from_iter(silent.iter().map(|member| member.peer_id));
+        let mut asked = FuturesUnordered::from_iter(
+            peers
+                .into_iter()
+                .map(|peer| async move { (peer, self.local.rpc.ask(peer, &STATUS_ONE, key).await) }),
+        );
+        let mut reports: Vec<(String, TrackerStatus, String)> = Vec::new();
+        let mut deadline = None;
+        while deadline.is_none() || silent.iter().any(|member| alive.contains(&member.peer_id)) {
+            let late = async {
+                let Some(deadline) = deadline else { return std::future::pending().await };
+                runtime::Timer::at(deadline).await;
+                None
+            };
+            let Some((peer, row)) = smol::future::or(asked.next(), late).await else { break };
+            let (status, error) = row.map_or_else(
+                |error| (TrackerStatus::ClusterError, error.to_string()),
+                |row| (row.status, row.error),
+            );
+            if status == TrackerStatus::Pinned {
+                deadline.get_or_insert(Instant::now() + LATE_REPLY);
+            }
+            reports.extend(
+                silent
+                    .extract_if(.., |member| member.peer_id == peer)
+                    .map(|member| (member.name, status, error.clone())),
+            );
+        }
+        let holding =
+            PinHealth::listed(&pin, reports.iter().map(|(name, status, error)| (&**name, *status, &**error)));
         Ok(Some((pin, holding)))
     }
 

@@ -36,6 +36,8 @@ const WARN_EVERY: u32 = 120;
 pub(super) struct CheckedPins {
     mark: Option<ChangeMark>,
     boards: BTreeSet<String>,
+    /// The last token of this peer's own hold. A put from above that has changed it may be for any pin.
+    own_token: u64,
 }
 
 impl PinService {
@@ -86,6 +88,8 @@ impl PinService {
         if holds.tokens.is_empty() {
             return Ok(());
         }
+        let own_hold = self.upload_hold.clone();
+        let own_token = runtime::unblock(move || own_hold.last_token()).await;
         let is_busy = self.uploads.has_uploads() || self.has_upload_hold().await?;
         // Without a majority, an upload stays undecided, and the log should say so. One from before a restart may have
         // been committed without this peer.
@@ -96,9 +100,14 @@ impl PinService {
             return Ok(());
         }
         // A board that was off may have a hold for any pin.
-        let since = checked.mark.filter(|_| holds.boards.is_subset(&checked.boards));
-        *checked =
-            CheckedPins { mark: self.record_pins_since(since, &holds.boards).await?, boards: holds.boards };
+        let since = checked
+            .mark
+            .filter(|_| holds.boards.is_subset(&checked.boards) && own_token == checked.own_token);
+        *checked = CheckedPins {
+            mark: self.record_pins_since(since, &holds.boards).await?,
+            boards: holds.boards,
+            own_token,
+        };
         self.local.ipfs.release_upload_holds(&holds.tokens).await.map(drop)
     }
 

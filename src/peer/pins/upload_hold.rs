@@ -69,6 +69,11 @@ impl UploadHold {
         Ok(None)
     }
 
+    /// Changes with each put, and stays when the hold ends.
+    pub(super) fn last_token(&self) -> u64 {
+        self.state.lock().token
+    }
+
     fn release(&self, tokens: &[u64]) -> Result<()> {
         let mut state = self.state.lock();
         if tokens.contains(&state.token) {

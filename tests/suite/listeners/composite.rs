@@ -786,3 +786,105 @@ fn a_middle_peer_keeps_its_hold_while_the_bottom_board_with_the_upload_is_off() 
         (!has_upload_hold(&bottom.peers[0])).then_some(()).ok_or("a hold".to_owned())
     });
 }
+
+/// Adds a file above, waits until its hold has ended, and returns its CID.
+fn add_above(top: &Peer, below: &Peer, file: &str) -> String {
+    let cid = top.does(&["add", "-Q", "--wait", file]).trim().to_owned();
+    support::files::becomes(false, || has_upload_hold(below));
+    cid
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_pin_and_a_file_of_the_lower_cluster_do_not_end_each_other() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let [deleted, unpinned] = ["deleted", "unpinned"].map(|name| {
+        let file = file(&lower, name, name.as_bytes());
+        below.does(&["add", &file]);
+        add_above(top, below, &file)
+    });
+    below.runs("rm deleted; removed --forget deleted");
+    top.does(&["pin", "rm", &unpinned]);
+    support::files::becomes(true, || below.log().contains(&format!("pin/rm?arg={unpinned}")));
+    below.does(&["ipfs", "gc"]);
+    assert_stored(below, &[deleted]);
+    assert_eq!(below.does(&["cat", "unpinned"]).trim(), "unpinned");
+
+    top.does(&["pin", "add", "--wait", "--mode", "direct", &unpinned]);
+    assert_eq!(below.does(&["cat", "unpinned"]).trim(), "unpinned");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_pin_does_not_expire_with_a_lower_one_or_prolong_its_public_mark() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let expiry = |cid: &str| below.json("GET", &format!("/allocations/{cid}"))["expire_at"].clone();
+    let (lasting, private, public) = ("bafkqaatine", "bafkqaatinm", "bafkqaatinu");
+    below.does(&["pin", "add", "--wait", lasting]);
+    below.does(&["pin", "add", "--wait", "--expire-in", "1h", private]);
+    below.does(&["pin", "add", "--wait", "--expire-in", "1h", "--public", public]);
+    top.does(&["pin", "add", "--wait", private]);
+    assert_eq!(expiry(private), expiry(lasting));
+    top.does(&["pin", "add", "--no-status", public]);
+    assert!(wait_says(top, public, "upper0", "pin_error").contains("stay public for good"));
+    assert_ne!(expiry(public), expiry(lasting));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_unpin_spares_the_requests_of_the_lower_cluster() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below, cid) = (&upper.peers[0], &lower.peers[0], "bafkqaatine");
+    let request = serde_json::json!({ "cid": cid }).to_string();
+    support::http::send(below.pinning(), "POST", "/pins", &[], Some(request.as_bytes())).expect("an answer");
+    top.does(&["pin", "add", "--wait", cid]);
+    top.does(&["pin", "rm", cid]);
+    support::files::becomes(true, || below.log().contains(&format!("pin/rm?arg={cid}")));
+    below.wait_status(cid, "pinned", 1);
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_lower_board_that_hangs_does_not_show_in_the_status_above() {
+    let lower = Cluster::of(3);
+    let upper = above(&[&lower]);
+    let top = &upper.peers[0];
+    let cid = top.put("letter", "on all boards");
+    lower.peers[0].wait_status(&cid, "pinned", 3);
+    top.wait_status(&cid, "pinned", 1);
+    lower.peers[2].signal("STOP");
+    let status = says(top, &cid, "upper0");
+    lower.peers[2].signal("CONT");
+    assert_eq!(status, ("pinned".to_owned(), String::new()));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_middle_peer_holds_an_upload_for_a_pin_that_it_has_given_to_another_peer_before() {
+    let Some(_) = support::kubo::needed() else { return };
+    let (house, mut cabin) = (leaf(1, "house"), leaf(1, "cabin"));
+    let middle = above(&[&house, &cabin]);
+    let (near, far, below) = (&middle.peers[0], &middle.peers[1], &house.peers[0]);
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(near)]));
+    let top = &upper.peers[0];
+    let cid = hash::cid_of(1, hash::RAW, b"the only copy").to_string();
+    near.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", far.id()));
+    add_above(top, below, &file(&upper, "other", b"has the middle peer check its pins"));
+    support::files::becomes(false, || has_upload_hold(near) || has_upload_hold(below));
+    cabin.peers[0].kill();
+
+    let letter = file(&upper, "letter", b"the only copy");
+    assert_eq!(top.does(&["add", "-Q", "--raw-leaves", &letter]).trim(), cid);
+    support::files::becomes(true, || {
+        !has_upload_hold(below) || below.log().matches(&format!("repo/held?arg={cid}")).count() > 2
+    });
+    assert!(has_upload_hold(below));
+    below.does(&["ipfs", "gc"]);
+    assert_stored(below, &[cid]);
+}
