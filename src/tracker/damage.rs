@@ -82,6 +82,7 @@ impl Inner {
         let mut queue = self.queue.lock();
         self.put_record(&key, Some(&record))?;
         self.has_new_damage.store(true, Relaxed);
+        self.damage_reports.fetch_add(1, Relaxed);
         queue.offer(key.clone(), Op::Pin, true, 1, self.now());
         drop(queue);
         running.remove(&key);
@@ -135,6 +136,25 @@ impl Tracker {
         });
         smol::future::or(&mut verifying, runtime::sleep(VERIFY_WAIT)).await;
         verifying.detach();
+    }
+
+    /// Grows whenever a copy is found to be damaged.
+    pub fn damage_reports(&self) -> u64 {
+        self.inner.damage_reports.load(Relaxed)
+    }
+
+    /// The copies that wait for a repair.
+    pub async fn list_damaged(&self) -> Result<Vec<Cid>> {
+        let inner = self.inner.clone();
+        runtime::unblock(move || {
+            let mut cids = Vec::new();
+            inner.for_each_damaged(|key| {
+                cids.extend(Cid::try_from(key));
+                Ok(())
+            })?;
+            Ok(cids)
+        })
+        .await
     }
 
     /// How many of this peer's copies wait for a repair.

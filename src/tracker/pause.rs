@@ -13,7 +13,7 @@ use pinfold_base::runtime;
 use pinfold_ipfs::StoredDag;
 use pinfold_state::PinMode;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a slow source may take for one block.
@@ -23,67 +23,36 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Counts the [`JobPause`]s.
 #[derive(Default)]
 pub(super) struct Pauses {
-    all: AtomicUsize,
-    putting_off: AtomicUsize,
-    began_putting_off: Event,
+    count: AtomicUsize,
+    began: Event,
 }
 
-/// While this exists, no job starts.
-pub struct JobPause {
-    inner: Arc<Inner>,
-    puts_off: bool,
-}
-
-impl JobPause {
-    fn begin(inner: &Arc<Inner>, puts_off: bool) -> Self {
-        inner.pauses.all.fetch_add(1, SeqCst);
-        if puts_off {
-            inner.pauses.putting_off.fetch_add(1, SeqCst);
-            inner.pauses.began_putting_off.notify(usize::MAX);
-        }
-        JobPause { inner: inner.clone(), puts_off }
-    }
-}
+/// While this exists, no job starts, and a running pin that lacks a block goes back into the queue.
+pub struct JobPause(Arc<Inner>);
 
 impl Drop for JobPause {
     fn drop(&mut self) {
-        self.inner.pauses.putting_off.fetch_sub(usize::from(self.puts_off), SeqCst);
-        self.inner.pauses.all.fetch_sub(1, SeqCst);
-        self.inner.wake();
+        self.0.pauses.count.fetch_sub(1, SeqCst);
+        self.0.wake();
     }
 }
 
 impl Tracker {
-    /// During this pause, a running pin that lacks a block goes back into the queue.
     #[must_use]
-    pub fn put_off_fetches(&self) -> JobPause {
-        JobPause::begin(&self.inner, true)
+    pub fn pause_jobs(&self) -> JobPause {
+        self.inner.pauses.count.fetch_add(1, SeqCst);
+        self.inner.pauses.began.notify(usize::MAX);
+        JobPause(self.inner.clone())
     }
 
     /// Waits until each pin that is running now has ended or gets no more blocks. Other pins start meanwhile.
     pub async fn wait_for_fetches(&self) {
-        self.inner.wait_for_attempts(self.inner.progress_table.running(), SLOW_BLOCK).await;
-    }
-
-    /// Like [`Tracker::wait_for_fetches`], but no job starts while a first attempt gets blocks, since a long queue would never
-    /// run dry. Such an attempt holds up others only as long as it would keep its worker. A retry or an update may seem busy
-    /// although nobody has its content, so it holds up no job.
-    pub async fn finish_fetches(&self) {
-        let pause = JobPause::begin(&self.inner, false);
-        let (first, others) = self.inner.progress_table.running().into_iter().partition(|attempt| {
-            attempt.upgrade().is_some_and(|moved| !moved.is_retry && moved.is_update_stalled().is_none())
-        });
-        self.inner.wait_for_attempts(first, STALL_AFTER).await;
-        drop(pause);
-        self.inner.wait_for_attempts(others, STALL_AFTER).await;
-    }
-}
-
-impl Inner {
-    async fn wait_for_attempts(&self, mut running: Vec<Weak<LastProgress>>, patience: Duration) {
         let is_stalled = |moved: Arc<LastProgress>| {
-            moved.is_update_stalled().unwrap_or_else(|| time_to_stall(&moved, patience, self.now()).is_zero())
+            moved
+                .is_update_stalled()
+                .unwrap_or_else(|| time_to_stall(&moved, SLOW_BLOCK, self.inner.now()).is_zero())
         };
+        let mut running = self.inner.progress_table.running();
         loop {
             running.retain(|attempt| !attempt.upgrade().is_none_or(is_stalled));
             if running.is_empty() {
@@ -92,7 +61,9 @@ impl Inner {
             runtime::sleep(POLL_INTERVAL).await;
         }
     }
+}
 
+impl Inner {
     /// Keeps [`LastProgress::is_update_stalled`] current, so that a collection need not wait to find out. Never returns.
     pub(super) async fn watch_update(&self, update: Option<Cid>, moved: &LastProgress) {
         if let Some(root) = update.filter(|_| self.ipfs.embedded().is_none()) {
@@ -119,20 +90,19 @@ impl Inner {
     }
 
     pub(super) fn is_paused(&self) -> bool {
-        self.pauses.all.load(SeqCst) > 0
+        self.pauses.count.load(SeqCst) > 0
     }
 
     /// Returns when the job was put off. A pin of whole content goes on, however slow the disk is, or it would be collected.
     pub(super) async fn make_way(&self, job: &Job, cid: &Cid, mode: PinMode, moved: &LastProgress) {
-        let is_in_the_way = || self.pauses.putting_off.load(SeqCst) > 0;
         loop {
-            let began = self.pauses.began_putting_off.listen();
-            if !is_in_the_way() {
+            let began = self.pauses.began.listen();
+            if !self.is_paused() {
                 began.await;
                 continue;
             }
             if matches!(self.ipfs.inspect_dag(cid, mode).await, Ok(StoredDag::Incomplete(_)))
-                && is_in_the_way()
+                && self.is_paused()
             {
                 return self.postpone(job);
             }

@@ -20,18 +20,11 @@ pub(super) struct LastProgress {
     at: AtomicU64,
     /// For an update in an external daemon, which reports no blocks: whether it waits in vain.
     update_stalled: Mutex<Option<bool>>,
-    /// A retry also counts the blocks that earlier attempts have stored.
-    pub(super) is_retry: bool,
 }
 
 impl LastProgress {
-    pub(super) fn new(now: u64, is_retry: bool) -> Self {
-        LastProgress {
-            blocks: AtomicU64::new(0),
-            at: AtomicU64::new(now),
-            update_stalled: Mutex::new(None),
-            is_retry,
-        }
+    pub(super) fn new(now: u64) -> Self {
+        LastProgress { blocks: AtomicU64::new(0), at: AtomicU64::new(now), update_stalled: Mutex::new(None) }
     }
 
     pub(super) fn to(&self, blocks: u64, now: u64) {
@@ -125,7 +118,7 @@ mod tests {
         let progress_table = ProgressTable::default();
         let key: Key = vec![1];
         let begin_with = |blocks| {
-            let progress = Arc::new(LastProgress::new(0, false));
+            let progress = Arc::new(LastProgress::new(0));
             let running = progress_table.begin(&key, &progress);
             progress.to(blocks, 1);
             running

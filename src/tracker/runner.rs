@@ -105,6 +105,7 @@ pub(super) struct Inner {
     /// The start of the current flood of pins, and the time of its latest batch.
     flood: Mutex<Option<(Instant, Instant)>>,
     pub(super) pauses: Pauses,
+    pub(super) damage_reports: std::sync::atomic::AtomicU64,
     pub(super) progress_table: ProgressTable,
     /// The number of successful pins; `pinned_news` signals an increase.
     pub(super) pinned: std::sync::atomic::AtomicU64,
@@ -216,6 +217,7 @@ impl Tracker {
             started: Instant::now(),
             flood: Mutex::default(),
             pauses: Pauses::default(),
+            damage_reports: 0.into(),
             progress_table: ProgressTable::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
             pinned_news: Notify::default(),
@@ -856,7 +858,7 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     let (update_from, providers) = (pruned_from.or(updated_from), pin.origins);
     let update = (update_from.is_some() && !record.is_damaged()).then_some(pin.cid);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
-    let moved = Arc::new(LastProgress::new(inner.now(), job.attempt > 1));
+    let moved = Arc::new(LastProgress::new(inner.now()));
     let _running = inner.progress_table.begin(&job.key, &moved);
     let progress = {
         let (inner, moved) = (Arc::downgrade(inner), moved.clone());

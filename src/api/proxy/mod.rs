@@ -7,6 +7,7 @@
 //! | file | what |
 //! |---|---|
 //! | `pins`, `listing` | `pin/add`, `pin/rm`, `pin/update`; `pin/ls` |
+//! | `upper_pins` | which claim stands for the pin of an upper cluster |
 //! | `indirect` | which pinned folder contains something |
 //! | `add` | `add` |
 //! | `repo` | `repo/stat`, `repo/gc`, `repo/release`, `repo/held` |

@@ -11,6 +11,7 @@ use super::errors::{self, name_of, quote, MAX_QUOTE};
 use super::holds::{HELD_BY, HOLD};
 use super::pool::{self, ConnectionPool};
 use bytes::{Bytes, BytesMut};
+use futures::future::OptionFuture;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -78,6 +79,8 @@ pub(super) struct Client {
     shown: String,
     idle: ConnectionPool<Full<Bytes>>,
     slots: Arc<Semaphore>,
+    /// As many again for reads that may wait for the network, so that dead content starves no other call.
+    fetch_slots: Arc<Semaphore>,
     breaker: Mutex<CircuitBreaker>,
     authorization: Option<HeaderValue>,
     /// Who has answered the last `pin/ls`. A cluster's proxy shows itself only in the calls that it intercepts.
@@ -92,6 +95,7 @@ impl Client {
             dialer,
             idle: ConnectionPool::new(MAX_IDLE),
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
+            fetch_slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             breaker: Mutex::default(),
             authorization,
             pinner: Mutex::default(),
@@ -131,7 +135,7 @@ impl Client {
     /// becomes an error with the daemon's message.
     pub(super) async fn call(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
         self.wait_for_turn().await?;
-        self.send(path, None, None, limit, true).await?.checked(limit).await
+        self.send(path, None, None, limit, Some(&self.slots)).await?.checked(limit).await
     }
 
     /// The same with a body: its content type and bytes. With `only`, no other address is tried.
@@ -143,7 +147,7 @@ impl Client {
         limit: Duration,
     ) -> Result<Reply> {
         self.wait_for_turn().await?;
-        self.send(path, Some(body), only, limit, true).await?.checked(limit).await
+        self.send(path, Some(body), only, limit, Some(&self.slots)).await?.checked(limit).await
     }
 
     /// Like [`Client::call`], but `None` if the daemon does not have the command.
@@ -153,18 +157,24 @@ impl Client {
         limit: Duration,
     ) -> Result<Option<Reply>> {
         self.wait_for_turn().await?;
-        let reply = self.send(path, None, None, limit, true).await?;
+        let reply = self.send(path, None, None, limit, Some(&self.slots)).await?;
         if reply.response.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
         reply.checked(limit).await.map(Some)
     }
 
-    /// Like [`Client::call`], for a pin, which can run indefinitely. It is exempt from [`MAX_CONNECTIONS`],
+    /// Like [`Client::call`], for a block that the daemon may have to fetch.
+    pub(super) async fn call_fetching(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
+        self.wait_for_turn().await?;
+        self.send(path, None, None, limit, Some(&self.fetch_slots)).await?.checked(limit).await
+    }
+
+    /// Like [`Client::call`], for a pin or its repair, which can run indefinitely. It is exempt from [`MAX_CONNECTIONS`],
     /// or pins of unavailable content would starve all other calls. The caller must limit concurrency.
     pub(super) async fn call_long(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
         self.wait_for_turn().await?;
-        self.send(path, None, None, limit, false).await?.checked(limit).await
+        self.send(path, None, None, limit, None).await?.checked(limit).await
     }
 
     async fn send(
@@ -173,12 +183,12 @@ impl Client {
         body: Option<(String, Bytes)>,
         only: Option<&DialTarget>,
         limit: Duration,
-        needs_slot: bool,
+        slots: Option<&Arc<Semaphore>>,
     ) -> Result<Reply> {
         // By the time of a timeout, another call may have failed over.
         let target = only.unwrap_or_else(|| self.target());
         let work = async {
-            let slot = if needs_slot { Some(self.slots.clone().acquire_arc().await) } else { None };
+            let slot = OptionFuture::from(slots.map(Semaphore::acquire_arc)).await;
             let (response, connection) = self.exchange(path, body.as_ref(), only).await?;
             Ok::<_, Error>(Reply {
                 client: self.clone(),

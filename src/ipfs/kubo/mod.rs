@@ -119,6 +119,14 @@ pub struct Kubo {
     dials: Arc<Semaphore>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BlockRead {
+    Stored,
+    Fetch,
+    /// A fetch by a job of the tracker, which limits their number.
+    Repair,
+}
+
 impl Kubo {
     /// A connector. Nothing is sent yet: the daemon may come up later.
     pub fn new(config: &IpfsHttpConfig) -> Result<Kubo> {
@@ -150,13 +158,19 @@ impl Kubo {
     }
 
     /// Unlike [`Ipfs::get_block`], this also returns blocks that the rest of pinfold cannot verify.
-    async fn read_verified(&self, cid: &Cid, fetch: bool) -> Result<Bytes> {
+    async fn read_verified(&self, cid: &Cid, read: BlockRead) -> Result<Bytes> {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Bytes::copy_from_slice(content));
         }
-        let path = format!("block/get?{}&offline={}", arg("arg", &cid.to_string()), !fetch);
+        let path =
+            format!("block/get?{}&offline={}", arg("arg", &cid.to_string()), read == BlockRead::Stored);
         let (cid, limit) = (*cid, self.config.ipfs_request_timeout);
-        let data = self.client.call(&path, limit).await?.bytes(MAX_BLOCK, limit).await?;
+        let reply = match read {
+            BlockRead::Stored => self.client.call(&path, limit).await,
+            BlockRead::Fetch => self.client.call_fetching(&path, limit).await,
+            BlockRead::Repair => self.client.call_long(&path, limit).await,
+        };
+        let data = reply?.bytes(MAX_BLOCK, limit).await?;
         if hash::is_long_blake3(cid.hash()) {
             return runtime::unblock(move || hash::verify_long_blake3(&cid, &data).map(|()| data)).await;
         }
@@ -596,7 +610,7 @@ impl Ipfs for Kubo {
     }
 
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes> {
-        let block = self.read_verified(cid, fetch).await?;
+        let block = self.read_verified(cid, if fetch { BlockRead::Fetch } else { BlockRead::Stored }).await?;
         if hash::is_long_blake3(cid.hash()) {
             return Err(Error::invalid(format!(
                 "the length of the hash in {cid} is not supported: use content hashed with sha2-256"

@@ -3,7 +3,7 @@
 use super::answers::PinLine;
 use super::errors::{is_denied, is_not_pinned, IO_ERROR};
 use super::http::arg;
-use super::Kubo;
+use super::{BlockRead, Kubo};
 use crate::embedded::DagWalk;
 use crate::unixfs::hash;
 use crate::{is_unsupported, Ipfs, IpfsPin, StoredDag};
@@ -68,7 +68,11 @@ impl Kubo {
                 Err(error) if error.kind() == Kind::Ipfs || error.message().contains(IO_ERROR) => {
                     failed_read.get_or_insert(error);
                 }
-                Err(error) if error.kind() == Kind::Corrupt => found = StoredDag::Unusable,
+                Err(error) if error.kind() == Kind::Corrupt => {
+                    found = StoredDag::Unusable;
+                    // Kubo follows the links of a damaged block too.
+                    has_skipped_links |= mode == PinMode::Recursive;
+                }
                 Err(error) if is_unsupported(&error) => has_skipped_links |= mode == PinMode::Recursive,
                 Err(error) => return Err(error),
             }
@@ -100,7 +104,7 @@ impl Kubo {
     /// `None` if the daemon lacks the block, or would never pin it: because of its hash, or because of a denylist.
     async fn read_if_available(&self, cid: &Cid) -> Result<Option<Bytes>> {
         let is_trusted = hash::is_trusted(cid.hash()) || hash::is_long_blake3(cid.hash());
-        match self.read_verified(cid, false).await {
+        match self.read_verified(cid, BlockRead::Stored).await {
             Err(error) if error.kind() == Kind::NotFound || is_denied(&error) => Ok(None),
             Err(error) if error.kind() == Kind::Ipfs && !is_trusted => Ok(None),
             read => read.map(Some),

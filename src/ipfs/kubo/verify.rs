@@ -6,7 +6,7 @@
 //! block.
 
 use super::http::arg;
-use super::Kubo;
+use super::{BlockRead, Kubo};
 use crate::embedded::DagWalk;
 use crate::unixfs::hash::RAW;
 use crate::{is_unsupported, Block, Damage, PinProgress};
@@ -184,7 +184,7 @@ impl Kubo {
     }
 
     async fn stored(&self, cid: &Cid) -> Result<BlockState> {
-        match self.read_verified(cid, false).await {
+        match self.read_verified(cid, BlockRead::Stored).await {
             Ok(block) => Ok(BlockState::Whole(block)),
             Err(error) if error.kind() == Kind::NotFound => Ok(BlockState::Missing),
             Err(error) if error.kind() == Kind::Corrupt => Ok(BlockState::Damaged),
@@ -208,7 +208,8 @@ impl Kubo {
     async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
         let waiting = format!("the search for block {cid}");
         let block =
-            runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, true)).await?;
+            runtime::timeout(self.config.pin_timeout, &waiting, self.read_verified(cid, BlockRead::Repair))
+                .await?;
         self.reporter.report(Damage::Blocks { found: 0, repaired: 1 }).await;
         Ok(block)
     }

@@ -14,11 +14,11 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime::{self, boxed};
+use pinfold_base::runtime;
 use pinfold_ipfs::kubo::is_denied;
 use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use pinfold_state::private_garbage::last_private_garbage;
-use pinfold_state::{Pin, PinMode, PinReader, PinType};
+use pinfold_state::{Pin, PinReader, PinType};
 use pinfold_tracker::{plan, StatusFilter};
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -188,15 +188,19 @@ impl PinService {
         let is_cluster = self.local.ipfs.is_cluster().await?;
         // These steps can take hours, so they neither precede a certain refusal nor hold up uploads.
         drop(self.uploads.refuse_uploads()?);
+        let (damage_reports, began) = (self.local.tracker().damage_reports(), Instant::now());
         self.check_links().await?;
+        let check_time = began.elapsed();
         self.wait_until_none("unpin_queued,unpinning,pin_queued").await?;
         let mut failures = PinFailures::default();
-        self.pin_what_is_here(Pass::Early, &mut failures).await?;
-        self.local.tracker().wait_for_fetches().await;
-        // The pins that were made meanwhile would prolong the last pass.
-        self.pin_what_is_here(Pass::Early, &mut failures).await?;
-        if !is_cluster {
-            self.local.tracker().finish_fetches().await;
+        // The second round is for the pins that are made during the first.
+        for _ in 0..2 {
+            self.pin_what_is_here(Pass::Early, &mut failures).await?;
+            self.local.tracker().wait_for_fetches().await;
+        }
+        // A block may have been damaged during a long wait. This at most doubles the time so far.
+        if began.elapsed() > 2 * check_time {
+            self.check_links().await?;
         }
         let is_held_below = is_cluster && self.lower_cluster_holds_uploads().await;
         // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
@@ -208,6 +212,9 @@ impl PinService {
         });
         let mut turn = Some(turn.await?);
         self.protect_unpinned_content(Pass::Last { is_held_below }, &mut failures).await?;
+        if self.local.tracker().damage_reports() != damage_reports {
+            self.check_damaged_copies().await?;
+        }
         if is_held_below {
             turn = None;
             if let Err(error) = self.release_lower_holds().await {
@@ -215,7 +222,7 @@ impl PinService {
             }
         }
         // Not earlier: until now, the tracker saves the content of new pins. A lower cluster takes pins while it collects.
-        let mut pause = (!is_cluster).then(|| self.local.tracker().put_off_fetches());
+        let mut pause = (!is_cluster).then(|| self.local.tracker().pause_jobs());
         let removed = self.local.ipfs.gc().await?;
         let removed = removed.inspect(move |_| {
             // The daemon has begun. From here on, the pace depends on the client, which must not hold up pins.
@@ -253,31 +260,6 @@ impl PinService {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         while self.has_any(filter).await? && Instant::now() < deadline {
             runtime::sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    }
-
-    /// Kubo follows links without hashing their blocks, so it would collect all files below a folder block that a
-    /// power cut has left empty.
-    #[boxed]
-    async fn check_links(&self) -> Result<()> {
-        let local = &self.local;
-        if !local.ipfs.serves_blocks().await? {
-            return Ok(());
-        }
-        let mut pages = local.pages_of_pins(PAGE, |pins| pins);
-        while let Some(pins) = pages.try_next().await? {
-            let checks = pins.into_iter().filter(|pin| pin.mode == PinMode::Recursive).map(|pin| async move {
-                if local.tracker().may_have_had(&pin.cid.to_bytes())? && local.ipfs.has_damaged_links(&pin.cid).await? {
-                    return Err(Error::conflict(here(format!(
-                        "nothing was collected, because a block of {} is damaged, and the IPFS daemon would drop all below \
-                         it: try again after its repair, or remove what `pinfold ls --lost` lists",
-                        pin.cid
-                    ))));
-                }
-                Ok(())
-            });
-            futures::stream::iter(checks).buffer_unordered(PINS_AT_ONCE).try_collect::<()>().await?;
         }
         Ok(())
     }

@@ -10,13 +10,14 @@
 //! | `parts` | pins that keep the parts of an incomplete upload |
 //! | `status`, `health`, `summary` | what the holders say |
 //! | `unfetched`, `dead` | pins that no board has ever had; listing and removing them |
-//! | `content`, `garbage`, `waiting_pins`, `uploaded_roots`, `repos` | the boards' IPFS stores, and their garbage collection |
+//! | `content`, `garbage`, `waiting_pins`, `damaged_links`, `uploaded_roots`, `repos` | the boards' IPFS stores, and their garbage collection |
 //! | `upload_hold`, `hold_release` | uploads in a composite cluster: their protection in the lower cluster, and its end |
 //!
 //! Rights are not checked here: APIs pin through `pinfold_files::Files`.
 
 pub mod amend;
 mod content;
+mod damaged_links;
 mod dead;
 mod depth;
 mod garbage;

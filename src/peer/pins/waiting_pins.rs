@@ -4,7 +4,7 @@ use super::garbage::{PAGE, PINS_AT_ONCE};
 use super::PinService;
 use cid::Cid;
 use futures::{StreamExt as _, TryStreamExt as _};
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_ipfs::{IpfsPin, LocalPinOutcome, OnMissingBlock, StoredDag};
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::StatusFilter;
@@ -118,10 +118,9 @@ impl PinService {
     async fn pin_before_collection(&self, cid: Cid, pass: Pass) -> Result<Option<Failure>> {
         let ipfs = &self.local.ipfs;
         let Some(pin) = self.local.find(&cid)? else { return Ok(None) };
-        let state = ipfs.pin_state(&cid).await?;
         let is_cluster = ipfs.is_cluster().await?;
         if !is_cluster && self.is_plain_fetch(&pin)? {
-            return Ok(self.pin_plain_fetch(&pin, state, pass).await?.map(Failure::AtRisk));
+            return Ok(self.pin_plain_fetch(&pin, pass).await?.map(Failure::AtRisk));
         }
         let on_missing = match pass {
             Pass::Last { is_held_below: true } => OnMissingBlock::LeaveToCluster,
@@ -141,8 +140,14 @@ impl PinService {
     }
 
     /// Pins all of the content if that is here. Otherwise it pins the root, which may be an upload whose links have not arrived.
-    async fn pin_plain_fetch(&self, pin: &Pin, state: IpfsPin, pass: Pass) -> Result<Option<Risk>> {
-        let (cid, has_root_pin) = (&pin.cid, state == IpfsPin::Direct);
+    async fn pin_plain_fetch(&self, pin: &Pin, pass: Pass) -> Result<Option<Risk>> {
+        let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
+        // There may be thousands of dead pins, so each gets a single call.
+        if ipfs.get_block(cid, false).await.is_err_and(|error| error.kind() == Kind::NotFound) {
+            return Ok(None);
+        }
+        let state = ipfs.pin_state(cid).await?;
+        let has_root_pin = state == IpfsPin::Direct;
         if state == IpfsPin::Recursive || !has_root_pin && self.lacks_block(cid, PinMode::Direct).await {
             return Ok(None);
         }

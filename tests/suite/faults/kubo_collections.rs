@@ -643,3 +643,56 @@ fn a_collection_does_not_wait_for_a_dead_link_that_only_kubo_can_follow() {
     assert!(collects_in_time(board));
     assert!(kubo.has_pinned(&large, "direct"));
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_spares_the_files_below_a_folder_block_that_is_damaged_meanwhile() {
+    for is_noticed in [false, true] {
+        let Some(fold) = patient() else { return };
+        let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+        let local = fold.cluster.local("album", &[("a-long-name", "intact content")]);
+        let folder = board.does(&["add", "-Q", "--wait", &local]);
+        let (collection, slow) =
+            if is_noticed { hold_up_last_pass(board, kubo) } else { hold_up_second_pass(board, kubo) };
+        std::fs::write(block_file(kubo, b"a-long-name"), "").unwrap();
+        if is_noticed {
+            // The repair hangs at the slow block, so that it cannot drop the damaged one in time.
+            board.ctl(&["recover", &folder]);
+            board.wait_status(&folder, "pin_error", 1);
+        }
+        slow.finish();
+        assert!(!succeeds_in_time(collection), "noticed: {is_noticed}");
+        assert!(block_file(kubo, b"intact content").exists());
+    }
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_does_not_wait_for_a_link_that_damage_has_changed() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let child = put_block(&fold, "intact", &[]);
+    let root = put_links(&fold, &[&child]);
+    std::fs::write(block_file(kubo, child.as_bytes()), json!([{ "/": cid_of(1) }]).to_string()).unwrap();
+    board.does(&["pin", "add", "--no-status", &root]);
+    assert!(collects_in_time(board));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn repairs_of_lost_pins_hold_up_no_upload() {
+    let Some(mut fold) = patient() else { return };
+    let texts = Vec::from_iter((100..168).map(|number| format!("lost block {number}")));
+    for text in &texts {
+        let cid = put_block(&fold, text, &[]);
+        fold.peer(0).does(&["pin", "add", "--wait", &cid]);
+    }
+    fold.kubos[0].kill();
+    for text in &texts {
+        std::fs::remove_file(block_file(&fold.kubos[0], text.as_bytes())).unwrap();
+    }
+    fold.kubos[0].run();
+    fold.peer(0).does(&["scrub"]);
+    becomes(texts.len(), || fold.kubos[0].ok(&["bitswap", "wantlist"]).lines().count());
+    fold.peer(0).put("meanwhile", "an upload");
+}
