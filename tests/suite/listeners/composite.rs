@@ -868,7 +868,7 @@ fn a_lower_board_that_hangs_does_not_show_in_the_status_above() {
 #[ignore = "slow: waits for timeouts"]
 fn a_middle_peer_holds_an_upload_for_a_pin_that_it_has_given_to_another_peer_before() {
     let Some(_) = support::kubo::needed() else { return };
-    let (house, mut cabin) = (leaf(1, "house"), leaf(1, "cabin"));
+    let (house, cabin) = (leaf(1, "house"), leaf(1, "cabin"));
     let middle = above(&[&house, &cabin]);
     let (near, far, below) = (&middle.peers[0], &middle.peers[1], &house.peers[0]);
     let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(near)]));
@@ -877,7 +877,7 @@ fn a_middle_peer_holds_an_upload_for_a_pin_that_it_has_given_to_another_peer_bef
     near.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", far.id()));
     add_above(top, below, &file(&upper, "other", b"has the middle peer check its pins"));
     support::files::becomes(false, || has_upload_hold(near) || has_upload_hold(below));
-    cabin.peers[0].kill();
+    cabin.peers[0].signal("STOP");
 
     let letter = file(&upper, "letter", b"the only copy");
     assert_eq!(top.does(&["add", "-Q", "--raw-leaves", &letter]).trim(), cid);
@@ -887,4 +887,5 @@ fn a_middle_peer_holds_an_upload_for_a_pin_that_it_has_given_to_another_peer_bef
     assert!(has_upload_hold(below));
     below.does(&["ipfs", "gc"]);
     assert_stored(below, &[cid]);
+    cabin.peers[0].signal("CONT");
 }
