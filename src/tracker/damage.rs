@@ -15,6 +15,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed, Notify};
 use pinfold_ipfs::Damage;
 use pinfold_state::store::Table;
+use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,16 @@ pub struct DamageCounts {
 pub(super) struct UnreportedDamage {
     tally: Mutex<DamageCounts>,
     grown: Notify,
+}
+
+/// Collects the copies that are found to be damaged while it exists.
+#[derive(Default)]
+pub struct DamageWatch(Mutex<HashSet<Cid>>);
+
+impl DamageWatch {
+    pub fn take(&self) -> HashSet<Cid> {
+        std::mem::take(&mut self.0.lock())
+    }
 }
 
 /// Handles the node's damage reports for as long as the future is polled.
@@ -82,7 +93,9 @@ impl Inner {
         let mut queue = self.queue.lock();
         self.put_record(&key, Some(&record))?;
         self.has_new_damage.store(true, Relaxed);
-        self.damage_reports.fetch_add(1, Relaxed);
+        if let Some(watch) = self.damage_watch.lock().upgrade() {
+            watch.0.lock().insert(*cid);
+        }
         queue.offer(key.clone(), Op::Pin, true, 1, self.now());
         drop(queue);
         running.remove(&key);
@@ -138,23 +151,11 @@ impl Tracker {
         verifying.detach();
     }
 
-    /// Grows whenever a copy is found to be damaged.
-    pub fn damage_reports(&self) -> u64 {
-        self.inner.damage_reports.load(Relaxed)
-    }
-
-    /// The copies that wait for a repair.
-    pub async fn list_damaged(&self) -> Result<Vec<Cid>> {
-        let inner = self.inner.clone();
-        runtime::unblock(move || {
-            let mut cids = Vec::new();
-            inner.for_each_damaged(|key| {
-                cids.extend(Cid::try_from(key));
-                Ok(())
-            })?;
-            Ok(cids)
-        })
-        .await
+    /// Ends any earlier watch.
+    pub fn watch_damage(&self) -> Arc<DamageWatch> {
+        let watch = Arc::default();
+        *self.inner.damage_watch.lock() = Arc::downgrade(&watch);
+        watch
     }
 
     /// How many of this peer's copies wait for a repair.

@@ -40,7 +40,7 @@ pub mod shared_node;
 #[cfg(test)]
 mod tests;
 
-pub use damage::DamageCounts;
+pub use damage::{DamageCounts, DamageWatch};
 pub use history::{FetchHistory, FetchObstacle};
 pub use intents::restore_intents;
 pub use pause::JobPause;

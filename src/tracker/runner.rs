@@ -105,7 +105,7 @@ pub(super) struct Inner {
     /// The start of the current flood of pins, and the time of its latest batch.
     flood: Mutex<Option<(Instant, Instant)>>,
     pub(super) pauses: Pauses,
-    pub(super) damage_reports: std::sync::atomic::AtomicU64,
+    pub(super) damage_watch: Mutex<std::sync::Weak<damage::DamageWatch>>,
     pub(super) progress_table: ProgressTable,
     /// The number of successful pins; `pinned_news` signals an increase.
     pub(super) pinned: std::sync::atomic::AtomicU64,
@@ -217,7 +217,7 @@ impl Tracker {
             started: Instant::now(),
             flood: Mutex::default(),
             pauses: Pauses::default(),
-            damage_reports: 0.into(),
+            damage_watch: Mutex::default(),
             progress_table: ProgressTable::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
             pinned_news: Notify::default(),

@@ -8,7 +8,7 @@
 //! ([`indirect`](super::indirect)).
 
 use super::paths::path;
-use super::{responses, upper_pins, Proxy, ProxyCall};
+use super::{responses, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::{streamed, Response};
 use bytes::Bytes;
@@ -178,7 +178,7 @@ impl Proxy {
 
 fn is_listed(files: &Files, pin: &Pin, is_upper_peer: bool) -> bool {
     if is_upper_peer {
-        upper_pins::is_lasting(pin)
+        Files::suits_upper_cluster(pin)
     } else {
         files.is_pinned(pin)
     }

@@ -7,7 +7,6 @@
 //! | file | what |
 //! |---|---|
 //! | `pins`, `listing` | `pin/add`, `pin/rm`, `pin/update`; `pin/ls` |
-//! | `upper_pins` | which claim stands for the pin of an upper cluster |
 //! | `indirect` | which pinned folder contains something |
 //! | `add` | `add` |
 //! | `repo` | `repo/stat`, `repo/gc`, `repo/release`, `repo/held` |
@@ -43,7 +42,6 @@ mod repo;
 mod responses;
 mod transfers;
 mod unchecked;
-mod upper_pins;
 
 use super::query::{decode, Query};
 use super::Backend;

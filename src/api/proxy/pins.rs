@@ -6,7 +6,7 @@
 //! upon.
 
 use super::paths::{path, pin_path};
-use super::{responses, upper_pins, Proxy, ProxyCall};
+use super::{responses, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use cid::Cid;
@@ -61,14 +61,14 @@ impl Proxy {
         for (cid, options) in cids.iter().zip(&options) {
             files.check_pinning(*cid, options).await?;
         }
+        if direct {
+            self.none_recursive(view, &cids).await?;
+        }
         if call.is_upper_peer {
             self.cluster.local().catch_up().await?;
-            for (cid, wanted) in cids.iter().zip(&mut options) {
-                upper_pins::prepare(view, *cid, wanted).await?;
+            for (cid, wanted) in cids.iter().zip(&options) {
+                files.add_upper_claim(*cid, wanted.clone()).await?;
             }
-        }
-        if options.iter().any(|wanted| wanted.mode == PinMode::Direct) {
-            self.none_recursive(view, &cids).await?;
         }
         if !progress && !self.only_held_pins {
             let pin = |(cid, wanted): (&Cid, PinOptions)| {
@@ -113,7 +113,7 @@ impl Proxy {
             let files = &files;
             async move {
                 if call.is_upper_peer {
-                    return files.unpin_plain(cid).await;
+                    return files.end_upper_claim(cid).await;
                 }
                 // The claim of a replaced pin is not the direct pin beside it.
                 if !recursive && files.pins()?.find(&cid)?.is_some_and(|pin| pin.is_direct_later()) {
@@ -142,6 +142,15 @@ impl Proxy {
             (self.cluster.network().resolve(&from).await?, self.cluster.network().resolve(&to).await?);
         let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
         let view = self.files(call).pins()?;
+        if call.is_upper_peer {
+            self.cluster.local().catch_up().await?;
+            // An update copies the options and the mark. After this refusal, an upper peer pins in full.
+            if view.find(&to)?.is_some() || view.find(&from)?.is_some_and(|pin| pin.mark() == Some(true)) {
+                return Err(Error::conflict(format!(
+                    "{to} has other claims here, or {from} is public: use pin/add"
+                )));
+            }
+        }
         if unpin && from != to {
             self.files(call).check_replacing(from, to).await?;
         }

@@ -5,6 +5,7 @@
 //! | `pinning` | pinning a CID that files may have too |
 //! | `unpinning` | ending claims by their CID |
 //! | `replacing` | the same in favour of a new version |
+//! | `upper_pins` | the claim that stands for the pin of an upper cluster |
 //! | `bulk` | lists of pins and files |
 //! | `expiry` | ending the claims that have expired |
 //! | `copies` | how many copies files have |
@@ -29,3 +30,4 @@ mod separation;
 pub(super) mod split;
 mod unpinning;
 mod upgrade;
+mod upper_pins;

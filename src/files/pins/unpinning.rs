@@ -67,24 +67,7 @@ impl Files {
         Ok((ended, outcome))
     }
 
-    /// Ends the plain pin of a CID, but neither a request nor an entry.
-    ///
-    /// # Errors
-    /// [`Kind::NotFound`] without a plain pin.
-    #[boxed]
-    pub async fn unpin_plain(&self, cid: Cid) -> Result<()> {
-        self.principal.check_admin("unpin")?;
-        self.service.local.catch_up().await?;
-        let pin = self.service.local.find(&cid)?.filter(|pin| !pin.only_requested);
-        let pin = pin.ok_or_else(|| Error::not_found(NOT_PINNED))?;
-        if pin.requests.len() > pin.replacements().count() {
-            self.check_ending(cid).await?;
-            return self.service.pins.end_request(RequestId { cid, id: 0 }).await;
-        }
-        self.end_pin_and_requests(cid).await?.map(drop).ok_or_else(|| Error::not_found(NOT_PINNED))
-    }
-
-    async fn end_pin_and_requests(&self, cid: Cid) -> Result<Option<Pin>> {
+    pub(super) async fn end_pin_and_requests(&self, cid: Cid) -> Result<Option<Pin>> {
         self.principal.check_admin("unpin")?;
         self.service.local.check_writable()?;
         self.check_ending(cid).await?;

@@ -164,7 +164,7 @@ impl Client {
         reply.checked(limit).await.map(Some)
     }
 
-    /// Like [`Client::call`], for a block that the daemon may have to fetch.
+    /// Like [`Client::call`], for a read that may wait for the network.
     pub(super) async fn call_fetching(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
         self.wait_for_turn().await?;
         self.send(path, None, None, limit, Some(&self.fetch_slots)).await?.checked(limit).await

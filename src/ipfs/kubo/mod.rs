@@ -238,8 +238,9 @@ impl Kubo {
         );
         // Kubo reports no progress here, so the timeout covers the whole call. If it expires, the full pin
         // that follows reuses the blocks fetched so far.
-        let updated = self.ask::<PinsAnswer>(&path, self.config.pin_timeout).await;
-        match updated.and_then(|answer| answer.must_name(to)) {
+        let limit = self.config.pin_timeout;
+        let updated = async { self.client.call_long(&path, limit).await?.json::<PinsAnswer>(limit).await };
+        match updated.await.and_then(|answer| answer.must_name(to)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             Err(error) => {
@@ -536,11 +537,18 @@ impl Ipfs for Kubo {
     }
 
     async fn has_damaged_links(&self, cid: &Cid) -> Result<bool> {
-        self.find_damaged_links(cid).await
+        let is_damaged = self.find_damaged_links(cid).await?;
+        if is_damaged {
+            self.report_damaged(cid).await;
+        }
+        Ok(is_damaged)
     }
 
     async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
-        if self.pin_state(&request.cid).await? != IpfsPin::Unpinned {
+        // Kubo would pin a damaged block as it is. Otherwise it fetches faster by itself.
+        if self.pin_state(&request.cid).await? != IpfsPin::Unpinned
+            || self.find_damaged_links(&request.cid).await?
+        {
             let _dials = self.dial_providers(&request.providers);
             self.replace_bad_blocks(&request.cid, request.mode, &progress).await?;
         }
@@ -661,7 +669,13 @@ impl Ipfs for Kubo {
             return Ok(cid);
         }
         let call = format!("resolve?arg={}&recursive=true", path.escaped());
-        self.ask::<ResolveAnswer>(&call, self.config.ipfs_request_timeout).await?.into_cid(&path.to_string())
+        let limit = self.config.ipfs_request_timeout;
+        self.client
+            .call_fetching(&call, limit)
+            .await?
+            .json::<ResolveAnswer>(limit)
+            .await?
+            .into_cid(&path.to_string())
     }
 
     fn block_reader(&self, fetch: bool) -> Result<Arc<dyn BlockGetter>> {

@@ -79,7 +79,10 @@ impl Kubo {
         }
         if has_skipped_links && !self.is_cluster().await? {
             if let Some(missing) = self.ask_for_missing_block(root).await {
-                self.missing.remember(*root, missing);
+                // The link of a damaged block may be no part of the DAG, and would stay missing after a repair.
+                if found == StoredDag::MayBeWhole {
+                    self.missing.remember(*root, missing);
+                }
                 return Ok(StoredDag::Incomplete(missing));
             }
         }

@@ -84,7 +84,7 @@ impl Kubo {
         skipped.map_or(Ok(true), Err)
     }
 
-    /// See [`Ipfs::has_damaged_links`].
+    /// Like [`Ipfs::has_damaged_links`], but reports nothing.
     pub(super) async fn find_damaged_links(&self, root: &Cid) -> Result<bool> {
         let mut walk = DagWalk::new();
         walk.begin(*root);
@@ -93,10 +93,7 @@ impl Kubo {
             let state = if cid.codec() == RAW { continue } else { self.stored(&cid).await };
             match state {
                 Ok(BlockState::Whole(block)) => _ = walk.arrived(&cid, &block),
-                Ok(BlockState::Damaged) => {
-                    self.report_damaged(root).await;
-                    return Ok(true);
-                }
+                Ok(BlockState::Damaged) => return Ok(true),
                 Err(error) if !is_unsupported(&error) => return Err(error),
                 Ok(BlockState::Missing | BlockState::Unreadable(_)) | Err(_) => {}
             }
@@ -194,7 +191,7 @@ impl Kubo {
         }
     }
 
-    async fn report_damaged(&self, root: &Cid) {
+    pub(super) async fn report_damaged(&self, root: &Cid) {
         let is_new = {
             let mut damaged = self.repairs.damaged.lock();
             damaged.len() < MAX_REMEMBERED && damaged.insert(*root)

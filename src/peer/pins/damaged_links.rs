@@ -3,11 +3,13 @@
 
 use super::garbage::{PAGE, PINS_AT_ONCE};
 use super::PinService;
+use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_state::{Pin, PinMode};
+use std::collections::HashSet;
 
 impl PinService {
     /// Hashes every block that may have links.
@@ -24,10 +26,10 @@ impl PinService {
         Ok(())
     }
 
-    /// Does the same for only the copies that wait for a repair.
+    /// Does the same for only these pins.
     #[boxed]
-    pub(super) async fn check_damaged_copies(&self) -> Result<()> {
-        for cid in self.local.tracker().list_damaged().await? {
+    pub(super) async fn check_damaged_copies(&self, cids: HashSet<Cid>) -> Result<()> {
+        for cid in cids {
             if let Some(pin) = self.local.find(&cid)? {
                 self.check_links_of(pin).await?;
             }
@@ -38,7 +40,7 @@ impl PinService {
     async fn check_links_of(&self, pin: Pin) -> Result<()> {
         let (local, cid) = (&self.local, pin.cid);
         if pin.mode == PinMode::Recursive
-            && local.tracker().may_have_had(&cid.to_bytes())?
+            && (local.tracker().may_have_had(&cid.to_bytes())? || local.tree().has_files(&cid)?)
             && local.ipfs.has_damaged_links(&cid).await?
         {
             return Err(Error::conflict(here(format!(

@@ -188,7 +188,7 @@ impl PinService {
         let is_cluster = self.local.ipfs.is_cluster().await?;
         // These steps can take hours, so they neither precede a certain refusal nor hold up uploads.
         drop(self.uploads.refuse_uploads()?);
-        let (damage_reports, began) = (self.local.tracker().damage_reports(), Instant::now());
+        let (damage, began) = (self.local.tracker().watch_damage(), Instant::now());
         self.check_links().await?;
         let check_time = began.elapsed();
         self.wait_until_none("unpin_queued,unpinning,pin_queued").await?;
@@ -212,9 +212,7 @@ impl PinService {
         });
         let mut turn = Some(turn.await?);
         self.protect_unpinned_content(Pass::Last { is_held_below }, &mut failures).await?;
-        if self.local.tracker().damage_reports() != damage_reports {
-            self.check_damaged_copies().await?;
-        }
+        self.check_damaged_copies(damage.take()).await?;
         if is_held_below {
             turn = None;
             if let Err(error) = self.release_lower_holds().await {
@@ -245,9 +243,9 @@ impl PinService {
         self.check_no_last_copies(failures).await?;
         // Both have skipped a pin that was given to this board between them.
         if self.local.state.applied().index != applied {
-            let at_risk = failures.count_at_risk();
+            let guarded = failures.count_guarded();
             self.pin_what_is_here(last, failures).await?;
-            if failures.count_at_risk() > at_risk {
+            if failures.count_guarded() > guarded {
                 self.check_no_last_copies(failures).await?;
             }
         }
@@ -274,6 +272,8 @@ impl PinService {
             let checks = pins.into_iter().map(|pin| async move {
                 let would_drop = if failures.is_at_risk(&pin.cid) {
                     !plan::covers(self.local.ipfs.pin_state(&pin.cid).await?, pin.mode, None)
+                } else if failures.is_partial(&pin.cid) && self.may_be_whole_elsewhere(&pin).await {
+                    self.local.ipfs.has_unpinned_blocks(&pin.cid).await != Ok(false)
                 } else {
                     self.daemon_would_drop(&pin).await?
                 };

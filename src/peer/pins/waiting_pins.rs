@@ -39,16 +39,20 @@ struct Risk {
 enum Failure {
     /// A plain fetch, or a pin that a lower cluster has refused. It ends the collection unless another board verifies its copy.
     AtRisk(Risk),
+    /// A plain fetch of which the daemon has a part. Unless no board has finished it, that part is guarded like any copy.
+    Partial,
     /// Another pin, whose blocks `check_no_last_copies` or a lower cluster guards anyway.
     Slow,
 }
 
-/// The pins that the daemon is not asked for again.
+/// The pins that the daemon has not taken. It is not asked again for those that are at risk or slow.
 #[derive(Default)]
 pub(super) struct PinFailures {
     at_risk: HashMap<Cid, Risk>,
     /// Few, since each has taken [`SLOW_FAILURE`].
     slow: HashSet<Cid>,
+    /// These are asked for again, since the rest may arrive.
+    partial: HashSet<Cid>,
 }
 
 impl PinFailures {
@@ -61,6 +65,7 @@ impl PinFailures {
                 )));
             }
             Failure::AtRisk(risk) => drop(self.at_risk.insert(cid, risk)),
+            Failure::Partial => drop(self.partial.insert(cid)),
             Failure::Slow => drop(self.slow.insert(cid)),
         }
         Ok(())
@@ -70,8 +75,13 @@ impl PinFailures {
         self.at_risk.contains_key(cid)
     }
 
-    pub(super) fn count_at_risk(&self) -> usize {
-        self.at_risk.len()
+    pub(super) fn is_partial(&self, cid: &Cid) -> bool {
+        self.partial.contains(cid)
+    }
+
+    /// How many pins need the guard of last copies only because they are listed here.
+    pub(super) fn count_guarded(&self) -> usize {
+        self.at_risk.len() + self.partial.len()
     }
 
     /// The error for a pin at risk of which no other board has verified a copy.
@@ -120,7 +130,7 @@ impl PinService {
         let Some(pin) = self.local.find(&cid)? else { return Ok(None) };
         let is_cluster = ipfs.is_cluster().await?;
         if !is_cluster && self.is_plain_fetch(&pin)? {
-            return Ok(self.pin_plain_fetch(&pin, pass).await?.map(Failure::AtRisk));
+            return self.pin_plain_fetch(&pin, pass).await;
         }
         let on_missing = match pass {
             Pass::Last { is_held_below: true } => OnMissingBlock::LeaveToCluster,
@@ -140,7 +150,7 @@ impl PinService {
     }
 
     /// Pins all of the content if that is here. Otherwise it pins the root, which may be an upload whose links have not arrived.
-    async fn pin_plain_fetch(&self, pin: &Pin, pass: Pass) -> Result<Option<Risk>> {
+    async fn pin_plain_fetch(&self, pin: &Pin, pass: Pass) -> Result<Option<Failure>> {
         let (ipfs, cid) = (&self.local.ipfs, &pin.cid);
         // There may be thousands of dead pins, so each gets a single call.
         if ipfs.get_block(cid, false).await.is_err_and(|error| error.kind() == Kind::NotFound) {
@@ -156,22 +166,25 @@ impl PinService {
         if pin.mode == PinMode::Recursive && !(was_asked && self.lacks_block(cid, PinMode::Recursive).await) {
             match self.pin_if_whole(cid, PinMode::Recursive).await? {
                 PinAttempt::Pinned => return Ok(None),
-                PinAttempt::AtRisk(risk) | PinAttempt::Unwritten(risk) => return Ok(Some(risk)),
+                PinAttempt::AtRisk(risk) | PinAttempt::Unwritten(risk) => {
+                    return Ok(Some(Failure::AtRisk(risk)))
+                }
                 PinAttempt::Impossible => {}
             }
         }
+        let partial = (pin.mode == PinMode::Recursive).then_some(Failure::Partial);
         if has_root_pin {
-            return Ok(None);
+            return Ok(partial);
         }
         Ok(match self.pin_if_whole(cid, PinMode::Direct).await? {
             PinAttempt::Unwritten(risk)
                 if pin.mode == PinMode::Direct || self.is_uploaded_root(*cid).await? =>
             {
-                Some(risk)
+                Some(Failure::AtRisk(risk))
             }
-            PinAttempt::AtRisk(risk) => Some(risk),
+            PinAttempt::AtRisk(risk) => Some(Failure::AtRisk(risk)),
             // A dead pin must not block the collection that makes room on a full disk.
-            _ => None,
+            _ => partial,
         })
     }
 

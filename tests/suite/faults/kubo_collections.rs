@@ -600,7 +600,7 @@ fn uploads_go_on_while_a_collection_waits_for_a_fetch_that_began_after_it() {
     for text in &texts[1..] {
         // The pace of the source.
         std::thread::sleep(std::time::Duration::from_secs(1));
-        board.put(&text.replace(' ', "-"), &format!("an upload before {text}"));
+        board.put(&text.replace(' ', "-"), format!("an upload before {text}"));
         put_block(&fold, text, &[]);
     }
     assert!(succeeds_in_time(collection));
@@ -679,6 +679,23 @@ fn a_collection_does_not_wait_for_a_link_that_damage_has_changed() {
 }
 
 #[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_forgets_a_link_that_damage_has_changed_once_that_is_mended() {
+    let Some(fold) = impatient(1) else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let put_all = || put_links(&fold, &[&put_links(&fold, &[&put_block(&fold, "intact", &[])])]);
+    let (root, leaf) = (put_all(), put_block(&fold, "intact", &[]));
+    std::fs::write(block_file(kubo, leaf.as_bytes()), json!([{ "/": cid_of(1) }]).to_string()).unwrap();
+    board.does(&["pin", "add", "--no-status", &root]);
+    assert!(collects_in_time(board));
+    // The next attempt is a while off, so only the collection can pin the content.
+    board.wait_status(&root, "pin_error", 1);
+    put_all();
+    assert!(collects_in_time(board));
+    assert!(kubo.has_pinned(&root, "recursive"));
+}
+
+#[test]
 #[ignore = "slow: CPU time"]
 fn repairs_of_lost_pins_hold_up_no_upload() {
     let Some(mut fold) = patient() else { return };
@@ -695,4 +712,60 @@ fn repairs_of_lost_pins_hold_up_no_upload() {
     fold.peer(0).does(&["scrub"]);
     becomes(texts.len(), || fold.kubos[0].ok(&["bitswap", "wantlist"]).lines().count());
     fold.peer(0).put("meanwhile", "an upload");
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_spares_the_fetched_part_of_a_plain_pin_whose_holder_is_off() {
+    let Some(mut fold) = impatient(3) else { return };
+    let part = put_block(&fold, "fetched", &[]);
+    let root = put_links(&fold, &[&part, &cid_of(1)]);
+    fold.kubos[2].kill();
+    fold.cluster.peers[2].kill();
+    let board = fold.peer(0);
+    board.does(&["pin", "add", "--no-status", &root]);
+    board.refuses(&["ipfs", "gc", "--local"], "would drop its blocks");
+    fold.kubos[0].ok(&["--offline", "block", "stat", &part]);
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn updates_to_dead_content_hold_up_no_upload() {
+    let Some(fold) = patient() else { return };
+    let (board, kubo, old) = (fold.peer(0), &fold.kubos[0], put_block(&fold, "old", &[]));
+    board.does(&["pin", "add", "--wait", &old]);
+    for number in 1..=68 {
+        board.does(&["pin", "update", "--no-status", &old, &cid_of(number)]);
+    }
+    becomes(68, || kubo.ok(&["bitswap", "wantlist"]).lines().count());
+    board.put("meanwhile", "an upload");
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_spares_the_files_below_the_damaged_folder_block_of_a_queued_upload() {
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| {
+        be_patient(config);
+        config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
+    }) else {
+        return;
+    };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let local = fold.cluster.local("album", &[("a-long-name", "intact content")]);
+    let texts = Vec::from_iter((0..10).map(|number| format!("part {number}")));
+    start_fetch(&fold, &texts);
+    std::thread::scope(|scope| {
+        // A slow source keeps the only worker busy.
+        scope.spawn(|| {
+            for text in &texts {
+                put_block(&fold, text, &[]);
+                std::thread::sleep(std::time::Duration::from_secs(1));
+            }
+        });
+        let folder = board.does(&["add", "-Q", &local]);
+        assert!(!kubo.has_pinned(&folder, "recursive"));
+        std::fs::write(block_file(kubo, b"a-long-name"), "").unwrap();
+        board.refuses(&["ipfs", "gc"], "is damaged");
+    });
+    assert!(block_file(kubo, b"intact content").exists());
 }

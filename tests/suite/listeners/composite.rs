@@ -813,7 +813,8 @@ fn an_upper_pin_and_a_file_of_the_lower_cluster_do_not_end_each_other() {
     assert_stored(below, &[deleted]);
     assert_eq!(below.does(&["cat", "unpinned"]).trim(), "unpinned");
 
-    top.does(&["pin", "add", "--wait", "--mode", "direct", &unpinned]);
+    top.does(&["pin", "add", "--no-status", "--mode", "direct", &unpinned]);
+    assert!(wait_says(top, &unpinned, "upper0", "pin_error").contains("pinned recursively"));
     assert_eq!(below.does(&["cat", "unpinned"]).trim(), "unpinned");
 }
 
@@ -831,8 +832,42 @@ fn an_upper_pin_does_not_expire_with_a_lower_one_or_prolong_its_public_mark() {
     top.does(&["pin", "add", "--wait", private]);
     assert_eq!(expiry(private), expiry(lasting));
     top.does(&["pin", "add", "--no-status", public]);
-    assert!(wait_says(top, public, "upper0", "pin_error").contains("stay public for good"));
+    assert!(wait_says(top, public, "upper0", "pin_error").contains("public until it expires"));
+    top.does(&["pin", "rm", public]);
+    support::files::becomes(true, || below.log().contains(&format!("pin/rm?arg={public}")));
     assert_ne!(expiry(public), expiry(lasting));
+    below.wait_status(public, "pinned", 1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_pin_shows_nothing_that_the_lower_cluster_withholds() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let record = |cid: &str| below.json("GET", &format!("/allocations/{cid}"));
+    let [common, removed, diary] =
+        ["common", "removed", "diary"].map(|name| below.add_bytes(name, name, &["--wait"]));
+    below.runs("rm removed");
+    top.runs(&format!("pin add --wait {common}; pin add --wait {removed}"));
+    assert_eq!(record(&common)["name"], "");
+    assert_eq!(record(&common)["metadata"]["pinfold.public"], Value::Null);
+    assert_eq!(record(&removed)["metadata"]["pinfold.public"], "false");
+
+    let site = "bafkqaatine";
+    below.does(&["pin", "add", "--wait", "--public", site]);
+    top.does(&["pin", "add", "--wait", site]);
+    for next in [&diary, "bafkqaatinm"] {
+        top.does(&["pin", "update", "--wait", site, next]);
+        assert_eq!(record(next)["metadata"]["pinfold.public"], Value::Null);
+    }
+
+    below.runs("mkdir Ann");
+    let tax = below.add_bytes("tax", "tax", &["--wait", "--into", "Ann"]);
+    below.add_user("ann", &[]);
+    below.runs("access Ann --owner ann");
+    top.does(&["pin", "add", "--no-status", &tax]);
+    assert!(wait_says(top, &tax, "upper0", "pin_error").contains("private files"));
 }
 
 #[test]

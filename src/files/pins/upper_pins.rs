@@ -1,0 +1,88 @@
+//! What the pin of an upper cluster is in this cluster: a plain pin that only an unpin ends.
+//!
+//! Any other claim can end without that, and the upper cluster may have no other copy. Nobody here has asked for this plain
+//! pin, so it must not show anything that the other claims withhold.
+
+use crate::Files;
+use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, boxed};
+use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
+use pinfold_peer::pins::amend::PROVISIONAL_KEY;
+use pinfold_peer::pins::options::PinOptions;
+use pinfold_peer::pins::parts::PART_OF_KEY;
+use pinfold_peer::pins::NOT_PINNED;
+use pinfold_state::{Pin, RequestId};
+
+/// Whether the leader or a restore may end a plain pin for the sake of another.
+fn is_temporary(pin: &Pin) -> bool {
+    [FOLLOW_KEY, PART_OF_KEY, PROVISIONAL_KEY].iter().any(|key| pin.metadata.contains_key(*key))
+}
+
+impl Files {
+    pub fn suits_upper_cluster(pin: &Pin) -> bool {
+        !pin.only_requested && pin.expire_at.is_zero() && !is_temporary(pin)
+    }
+
+    /// Makes the pin of an upper cluster for a CID that has only other claims. Otherwise it does nothing.
+    ///
+    /// # Errors
+    /// [`pinfold_base::Kind::Conflict`] if that would open private content, or change what somebody's plain pin is for.
+    #[boxed]
+    pub async fn add_upper_claim(&self, cid: Cid, mut wanted: PinOptions) -> Result<()> {
+        let view = self.pins()?;
+        let Some(pin) = view.find(&cid)?.filter(|pin| !Files::suits_upper_cluster(pin)) else {
+            return Ok(());
+        };
+        if pin.only_requested {
+            let files = self.clone();
+            if runtime::unblock(move || files.needs_private_mark(&pin)).await? {
+                wanted.metadata.insert(PUBLIC_KEY.to_owned(), false.to_string());
+            }
+        } else {
+            wanted = PinOptions { expire_at: None, ..view.options_of(&cid, wanted)? };
+            if is_temporary(&pin) || wanted.is_public() {
+                return Err(Error::conflict(format!(
+                    "the lower cluster has a pin of {cid} that follows a name, belongs to an unfinished upload or restore, \
+                     or is public until it expires: replace it there by an ordinary pin, or wait until it has ended"
+                )));
+            }
+        }
+        view.pin(cid, wanted).await.map(drop)
+    }
+
+    /// Blocks.
+    fn needs_private_mark(&self, pin: &Pin) -> Result<bool> {
+        let (tree, cid) = (&self.tree, &pin.cid);
+        let is_common_file =
+            tree.any_user(cid, |path| Ok(path.shows_to_everybody(cid) && !path.node.is_folder()))?;
+        // Without an added entry, the CID is not pinned here, and pinning it is like any call of an admin.
+        if is_common_file || !self.is_pinned(pin) || pin.has_open_claim_in(tree)? {
+            return Ok(pin.private_mark().is_some());
+        }
+        if !tree.keeps_only_common_files(cid)? {
+            return Err(Error::conflict(format!(
+                "the lower cluster has {cid} with private files, which a pin would show to all its users: if they may \
+                 read them, run `ipfs pin add {cid}` through that cluster's proxy"
+            )));
+        }
+        Ok(pin.private_mark().is_some() || !tree.any_user(cid, |path| Ok(path.shows_to_everybody(cid)))?)
+    }
+
+    /// Ends the pin of an upper cluster, but no other claim.
+    ///
+    /// # Errors
+    /// [`pinfold_base::Kind::NotFound`] without such a pin.
+    #[boxed]
+    pub async fn end_upper_claim(&self, cid: Cid) -> Result<()> {
+        self.principal.check_admin("unpin")?;
+        self.service.local.catch_up().await?;
+        let not_pinned = || Error::not_found(NOT_PINNED);
+        let pin = self.service.local.find(&cid)?.filter(Files::suits_upper_cluster).ok_or_else(not_pinned)?;
+        if pin.requests.is_empty() {
+            return self.end_pin_and_requests(cid).await?.map(drop).ok_or_else(not_pinned);
+        }
+        self.check_ending(cid).await?;
+        self.service.pins.end_request(RequestId { cid, id: 0 }).await
+    }
+}
