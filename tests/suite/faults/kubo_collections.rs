@@ -14,6 +14,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 #[test]
 #[ignore = "slow: CPU time"]
@@ -752,12 +753,12 @@ fn a_collection_spares_the_files_below_the_damaged_folder_block_of_a_queued_uplo
     };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
     let local = fold.cluster.local("album", &[("a-long-name", "intact content")]);
-    let texts = Vec::from_iter((0..10).map(|number| format!("part {number}")));
-    start_fetch(&fold, &texts);
+    let texts = Vec::from_iter((0..40).map(|number| format!("part {number}")));
+    let (fetch, is_done) = (start_fetch(&fold, &texts), AtomicBool::new(false));
     std::thread::scope(|scope| {
         // A slow source keeps the only worker busy.
         scope.spawn(|| {
-            for text in &texts {
+            for text in texts.iter().take_while(|_| !is_done.load(SeqCst)) {
                 put_block(&fold, text, &[]);
                 std::thread::sleep(std::time::Duration::from_secs(1));
             }
@@ -766,6 +767,11 @@ fn a_collection_spares_the_files_below_the_damaged_folder_block_of_a_queued_uplo
         assert!(!kubo.has_pinned(&folder, "recursive"));
         std::fs::write(block_file(kubo, b"a-long-name"), "").unwrap();
         board.refuses(&["ipfs", "gc"], "is damaged");
+        is_done.store(true, SeqCst);
+        assert!(
+            !kubo.has_pinned(&fetch, "recursive"),
+            "the damage was found only when the upload had left the queue"
+        );
     });
     assert!(block_file(kubo, b"intact content").exists());
 }
