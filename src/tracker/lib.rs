@@ -4,7 +4,8 @@
 //! retries the work, and [`Tracker`] runs it. `schedule` decides when everything is compared with IPFS,
 //! `presence` tracks whether the node answers, and `damage` queues repairs. `probing` and `dormancy`
 //! keep dead pins out of the way of other pins, and `pause` out of that of a daemon's collection. `shared_node`
-//! spares the copies of a peer that uses the same daemon.
+//! spares the copies of a peer that uses the same daemon, and `unpinning_below` the blocks that pass from one pin to
+//! another in a lower cluster.
 //!
 //! # Invariants
 //! The local record of each CID lives in the state environment and
@@ -39,6 +40,7 @@ mod scripts;
 pub mod shared_node;
 #[cfg(test)]
 mod tests;
+mod unpinning_below;
 
 pub use damage::{DamageCounts, DamageWatch};
 pub use history::{FetchHistory, FetchObstacle};

@@ -28,6 +28,7 @@ use super::rows::{row, RowReader, StatusRow};
 use super::scan::{self, ScanCursor, ScanKind};
 use super::schedule::{IpfsComparison, StateComparison};
 use super::shared_node;
+use super::unpinning_below::{self, RecordedPins};
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -105,6 +106,7 @@ pub(super) struct Inner {
     /// The start of the current flood of pins, and the time of its latest batch.
     flood: Mutex<Option<(Instant, Instant)>>,
     pub(super) pauses: Pauses,
+    pub(super) recorded_below: smol::lock::Mutex<RecordedPins>,
     pub(super) damage_watch: Mutex<std::sync::Weak<damage::DamageWatch>>,
     pub(super) progress_table: ProgressTable,
     /// The number of successful pins; `pinned_news` signals an increase.
@@ -217,6 +219,7 @@ impl Tracker {
             started: Instant::now(),
             flood: Mutex::default(),
             pauses: Pauses::default(),
+            recorded_below: smol::lock::Mutex::default(),
             damage_watch: Mutex::default(),
             progress_table: ProgressTable::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
@@ -936,6 +939,10 @@ async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pen
         return Err(Error::conflict(format!(
             "this pin stays, because its holder {holder} uses the same IPFS daemon: remove one of the two peers"
         )));
+    }
+    if inner.ipfs.embedded().is_none() && inner.record(&job.key)?.is_some_and(|record| record.may_have_had())
+    {
+        Box::pin(unpinning_below::hand_over(inner, &job.cid()?)).await?;
     }
     if is_copy_lost(inner, job).await? {
         inner.lost_copies.add(&job.key);

@@ -144,10 +144,12 @@ impl Proxy {
         let view = self.files(call).pins()?;
         if call.is_upper_peer {
             self.cluster.local().catch_up().await?;
-            // An update copies the options and the mark. After this refusal, an upper peer pins in full.
-            if view.find(&to)?.is_some() || view.find(&from)?.is_some_and(|pin| pin.mark() == Some(true)) {
+            // An update copies the name and the mark. After this refusal, an upper peer pins in full.
+            if view.find(&to)?.is_some()
+                || view.find(&from)?.is_some_and(|pin| pin.mark() == Some(true) || !pin.name.is_empty())
+            {
                 return Err(Error::conflict(format!(
-                    "{to} has other claims here, or {from} is public: use pin/add"
+                    "{to} has other claims here, or {from} is named or public: use pin/add"
                 )));
             }
         }

@@ -12,6 +12,8 @@ use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_peer::pins::NOT_PINNED;
+use pinfold_state::tree::publicity::is_shared_with_all;
+use pinfold_state::tree::Viewer;
 use pinfold_state::{Pin, RequestId};
 
 /// Whether the leader or a restore may end a plain pin for the sake of another.
@@ -54,19 +56,16 @@ impl Files {
     /// Blocks.
     fn needs_private_mark(&self, pin: &Pin) -> Result<bool> {
         let (tree, cid) = (&self.tree, &pin.cid);
-        let is_common_file =
-            tree.any_user(cid, |path| Ok(path.shows_to_everybody(cid) && !path.node.is_folder()))?;
         // Without an added entry, the CID is not pinned here, and pinning it is like any call of an admin.
-        if is_common_file || !self.is_pinned(pin) || pin.has_open_claim_in(tree)? {
-            return Ok(pin.private_mark().is_some());
-        }
-        if !tree.keeps_only_common_files(cid)? {
+        let is_pinned = self.is_pinned(pin);
+        if is_pinned && !tree.shows(pin, &Viewer::Other)? {
             return Err(Error::conflict(format!(
-                "the lower cluster has {cid} with private files, which a pin would show to all its users: if they may \
-                 read them, run `ipfs pin add {cid}` through that cluster's proxy"
+                "the lower cluster has {cid} in a restricted folder, and a pin would show it to all its users: if they \
+                 may read it, run `ipfs pin add {cid}` through that cluster's proxy"
             )));
         }
-        Ok(pin.private_mark().is_some() || !tree.any_user(cid, |path| Ok(path.shows_to_everybody(cid)))?)
+        let may_be_withheld = is_pinned || !tree.keeps_only_common_files(cid)?;
+        Ok(pin.private_mark().is_some() || may_be_withheld && !is_shared_with_all(pin, tree)?)
     }
 
     /// Ends the pin of an upper cluster, but no other claim.

@@ -40,7 +40,7 @@ impl PinService {
     async fn check_links_of(&self, pin: Pin) -> Result<()> {
         let (local, cid) = (&self.local, pin.cid);
         if pin.mode == PinMode::Recursive
-            && (local.tracker().may_have_had(&cid.to_bytes())? || local.tree().has_files(&cid)?)
+            && (pin.is_allocated_to(&local.me) || local.tracker().may_have_had(&cid.to_bytes())?)
             && local.ipfs.has_damaged_links(&cid).await?
         {
             return Err(Error::conflict(here(format!(

@@ -138,6 +138,13 @@ impl WantedContent for ClusterContent {
     }
 }
 
+pub(super) fn would_drop(cid: &Cid) -> Error {
+    Error::conflict(here(format!(
+        "nothing was collected, because the IPFS daemon would drop its blocks of {cid}, which no other board has verified \
+         yet: try again later, or remove what `pinfold ls --lost` lists"
+    )))
+}
+
 /// Repeats an attempt, for at most `limit`, while a collection or an upload is in its way.
 async fn wait_for_turn<T, F: Future<Output = Result<T>>>(
     limit: Duration,
@@ -198,6 +205,7 @@ impl PinService {
             self.pin_what_is_here(Pass::Early, &mut failures).await?;
             self.local.tracker().wait_for_fetches().await;
         }
+        self.check_partial_pins(&mut failures).await?;
         // A block may have been damaged during a long wait. This at most doubles the time so far.
         if began.elapsed() > 2 * check_time {
             self.check_links().await?;
@@ -243,13 +251,13 @@ impl PinService {
         self.check_no_last_copies(failures).await?;
         // Both have skipped a pin that was given to this board between them.
         if self.local.state.applied().index != applied {
-            let guarded = failures.count_guarded();
+            let at_risk = failures.count_at_risk();
             self.pin_what_is_here(last, failures).await?;
-            if failures.count_guarded() > guarded {
+            if failures.count_at_risk() > at_risk {
                 self.check_no_last_copies(failures).await?;
             }
         }
-        Ok(())
+        self.check_partial_pins(failures).await
     }
 
     /// Waits, for a limited time, until the tracker has no pins with these statuses.
@@ -272,8 +280,6 @@ impl PinService {
             let checks = pins.into_iter().map(|pin| async move {
                 let would_drop = if failures.is_at_risk(&pin.cid) {
                     !plan::covers(self.local.ipfs.pin_state(&pin.cid).await?, pin.mode, None)
-                } else if failures.is_partial(&pin.cid) && self.may_be_whole_elsewhere(&pin).await {
-                    self.local.ipfs.has_unpinned_blocks(&pin.cid).await != Ok(false)
                 } else {
                     self.daemon_would_drop(&pin).await?
                 };
@@ -292,13 +298,7 @@ impl PinService {
             last_copy = last_copy.or(cids.into_iter().find(|cid| !releasable.contains(cid)));
         }
         if let Some(cid) = last_copy {
-            if let Some(refusal) = failures.refusal(&cid) {
-                return Err(refusal);
-            }
-            return Err(Error::conflict(here(format!(
-                "nothing was collected, because the IPFS daemon would drop its blocks of {cid}, which no other board has \
-                 verified yet: try again later, or remove what `pinfold ls --lost` lists"
-            ))));
+            return Err(failures.refusal(&cid).unwrap_or_else(|| would_drop(&cid)));
         }
         guard.collected().await;
         Ok(())

@@ -273,17 +273,6 @@ impl PinService {
             .all(|part| part.row.as_ref().is_some_and(|row| row.status == TrackerStatus::Pinned))
     }
 
-    /// Whether another board has a whole copy, or cannot be asked.
-    pub(super) async fn may_be_whole_elsewhere(&self, pin: &Pin) -> bool {
-        let (alive, me) = (self.metrics.alive(), self.local.me);
-        let may_have = |part: &HolderReport| {
-            part.peer != me && part.row.as_ref().is_none_or(|row| row.status == TrackerStatus::Pinned)
-        };
-        // A board that is off may have been a holder.
-        self.local.holder_ids().iter().any(|board| *board != me && !alive.contains(board))
-            || self.parts(pin).await.iter().any(may_have)
-    }
-
     /// The copies of a pin by its holders' records, which wakes no disk. A `lagging` holder may be reporting
     /// an earlier pin of the CID.
     pub(super) async fn recorded_copies(&self, pin: &Pin, lagging: &[PeerId]) -> CopyCounts {

@@ -1,10 +1,13 @@
 //! Before a collection, an IPFS daemon has to pin what it stores for the pins that wait, since it keeps nothing else.
 
-use super::garbage::{PAGE, PINS_AT_ONCE};
+use super::garbage::{would_drop, PAGE, PINS_AT_ONCE, VERIFY_TIMEOUT};
+use super::unfetched::PinPast;
 use super::PinService;
+use crate::placement::repin::CollectionGuard;
 use cid::Cid;
 use futures::{StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime::boxed;
 use pinfold_ipfs::{IpfsPin, LocalPinOutcome, OnMissingBlock, StoredDag};
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::StatusFilter;
@@ -51,8 +54,8 @@ pub(super) struct PinFailures {
     at_risk: HashMap<Cid, Risk>,
     /// Few, since each has taken [`SLOW_FAILURE`].
     slow: HashSet<Cid>,
-    /// These are asked for again, since the rest may arrive.
-    partial: HashSet<Cid>,
+    /// These are asked for again, since the rest may arrive. The value says whether their blocks may go.
+    partial: HashMap<Cid, bool>,
 }
 
 impl PinFailures {
@@ -65,7 +68,7 @@ impl PinFailures {
                 )));
             }
             Failure::AtRisk(risk) => drop(self.at_risk.insert(cid, risk)),
-            Failure::Partial => drop(self.partial.insert(cid)),
+            Failure::Partial => drop(self.partial.entry(cid).or_default()),
             Failure::Slow => drop(self.slow.insert(cid)),
         }
         Ok(())
@@ -75,13 +78,8 @@ impl PinFailures {
         self.at_risk.contains_key(cid)
     }
 
-    pub(super) fn is_partial(&self, cid: &Cid) -> bool {
-        self.partial.contains(cid)
-    }
-
-    /// How many pins need the guard of last copies only because they are listed here.
-    pub(super) fn count_guarded(&self) -> usize {
-        self.at_risk.len() + self.partial.len()
+    pub(super) fn count_at_risk(&self) -> usize {
+        self.at_risk.len()
     }
 
     /// The error for a pin at risk of which no other board has verified a copy.
@@ -120,6 +118,28 @@ impl PinService {
                 futures::stream::iter(attempts).buffer_unordered(PINS_AT_ONCE).collect().await;
             for (cid, attempt) in attempts {
                 attempt?.map_or(Ok(()), |failure| failures.add(cid, failure))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses the collection if it would delete a part of a pin that some board may once have had whole, unless another
+    /// board verifies its copy. It judges each pin once.
+    #[boxed]
+    pub(super) async fn check_partial_pins(&self, failures: &mut PinFailures) -> Result<()> {
+        let (ipfs, mut guard) = (&self.local.ipfs, CollectionGuard::new(&self.placement, VERIFY_TIMEOUT));
+        let unjudged =
+            Vec::from_iter(failures.partial.iter().filter(|(_, may_go)| !**may_go).map(|(cid, _)| *cid));
+        for cids in unjudged.chunks(PAGE) {
+            let pasts = self.unfetched_check().pasts(cids.to_vec()).await?;
+            for (cid, past) in cids.iter().zip(pasts) {
+                let is_guarded = past != PinPast::NeverFetched
+                    && self.local.find(cid)?.is_some()
+                    && ipfs.has_unpinned_blocks(cid).await != Ok(false);
+                if is_guarded && !guard.releasable(&[*cid]).await?.contains(cid) {
+                    return Err(would_drop(cid));
+                }
+                failures.partial.insert(*cid, true);
             }
         }
         Ok(())

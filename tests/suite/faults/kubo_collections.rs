@@ -669,31 +669,33 @@ fn a_collection_spares_the_files_below_a_folder_block_that_is_damaged_meanwhile(
 
 #[test]
 #[ignore = "slow: waits for timeouts"]
-fn a_collection_does_not_wait_for_a_link_that_damage_has_changed() {
-    let Some(fold) = patient() else { return };
+fn a_link_that_damage_has_changed_stops_collections_only_until_it_is_mended() {
+    let Some(fold) = impatient(1) else { return };
     let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let child = put_block(&fold, "intact", &[]);
-    let root = put_links(&fold, &[&child]);
-    std::fs::write(block_file(kubo, child.as_bytes()), json!([{ "/": cid_of(1) }]).to_string()).unwrap();
+    let leaf = put_block(&fold, "intact", &[]);
+    let folder = put_links(&fold, &[&leaf]);
+    let root = put_links(&fold, &[&folder]);
+    std::fs::write(block_file(kubo, leaf.as_bytes()), json!([{ "/": cid_of(1) }]).to_string()).unwrap();
     board.does(&["pin", "add", "--no-status", &root]);
+    board.refuses(&["ipfs", "gc"], "is damaged");
+    becomes(false, || kubo.output(&["--offline", "block", "stat", &folder]).status.success());
+    put_links(&fold, &[&leaf]);
     assert!(collects_in_time(board));
+    assert!(kubo.has_pinned(&root, "recursive"));
 }
 
 #[test]
-#[ignore = "slow: waits for timeouts"]
-fn a_collection_forgets_a_link_that_damage_has_changed_once_that_is_mended() {
-    let Some(fold) = impatient(1) else { return };
-    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let put_all = || put_links(&fold, &[&put_links(&fold, &[&put_block(&fold, "intact", &[])])]);
-    let (root, leaf) = (put_all(), put_block(&fold, "intact", &[]));
-    std::fs::write(block_file(kubo, leaf.as_bytes()), json!([{ "/": cid_of(1) }]).to_string()).unwrap();
-    board.does(&["pin", "add", "--no-status", &root]);
-    assert!(collects_in_time(board));
-    // The next attempt is a while off, so only the collection can pin the content.
-    board.wait_status(&root, "pin_error", 1);
-    put_all();
-    assert!(collects_in_time(board));
-    assert!(kubo.has_pinned(&root, "recursive"));
+#[ignore = "slow: CPU time"]
+fn a_damaged_block_of_a_copy_that_was_given_up_stops_no_collection() {
+    let Some(fold) = impatient(2) else { return };
+    let local = fold.cluster.local("album", &[("a-long-name", "intact content")]);
+    let folder = fold.peer(0).does(&["add", "-Q", "--wait", &local]);
+    fold.peer(0).does(&["copies", "album", "1"]);
+    let unpinned = || fold.kubos.iter().position(|kubo| !kubo.has_pinned(&folder, "recursive"));
+    becomes(true, || unpinned().is_some());
+    let former = unpinned().expect("a former holder");
+    std::fs::write(block_file(&fold.kubos[former], b"intact content"), "").unwrap();
+    becomes(true, || fold.peer(former).ctl(&["ipfs", "gc", "--local"]).status.success());
 }
 
 #[test]
@@ -717,16 +719,25 @@ fn repairs_of_lost_pins_hold_up_no_upload() {
 
 #[test]
 #[ignore = "slow: waits for timeouts"]
-fn a_collection_spares_the_fetched_part_of_a_plain_pin_whose_holder_is_off() {
+fn a_collection_spares_the_fetched_part_of_a_plain_pin_that_another_board_has_had() {
     let Some(mut fold) = impatient(3) else { return };
-    let part = put_block(&fold, "fetched", &[]);
-    let root = put_links(&fold, &[&part, &cid_of(1)]);
+    let (holder, file) = (&fold.kubos[2], fold.cluster.path("links"));
+    let parts =
+        ["fetched", "not sent"].map(|text| holder.add(text.as_bytes(), &["--pin=false", "--raw-leaves"]));
+    std::fs::write(&file, json!(parts.each_ref().map(|cid| json!({ "/": cid }))).to_string()).unwrap();
+    let (root, id) = (holder.ok(&["dag", "put", file.to_str().unwrap()]), fold.peer(2).id());
+    fold.peer(0).json("POST", &format!("/pins/{root}?replication=1&user-allocations={id}"));
+    fold.peer(0).wait_status(&root, "pinned", 1);
     fold.kubos[2].kill();
+    fold.kubos[0].ok(&["dag", "put", file.to_str().unwrap()]);
+    put_block(&fold, "fetched", &[]);
+    fold.peer(0).json("POST", &format!("/pins/{root}?replication=-1"));
+    let assert_refused =
+        |fold: &NodeCluster| fold.peer(0).refuses(&["ipfs", "gc", "--local"], "would drop its blocks");
+    assert_refused(&fold);
     fold.cluster.peers[2].kill();
-    let board = fold.peer(0);
-    board.does(&["pin", "add", "--no-status", &root]);
-    board.refuses(&["ipfs", "gc", "--local"], "would drop its blocks");
-    fold.kubos[0].ok(&["--offline", "block", "stat", &part]);
+    assert_refused(&fold);
+    fold.kubos[0].ok(&["--offline", "block", "stat", &parts[0]]);
 }
 
 #[test]
@@ -763,7 +774,9 @@ fn a_collection_spares_the_files_below_the_damaged_folder_block_of_a_queued_uplo
                 std::thread::sleep(std::time::Duration::from_secs(1));
             }
         });
-        let folder = board.does(&["add", "-Q", &local]);
+        // A plain pin, like that of an upload through the proxy.
+        let folder = kubo.ok(&["add", "-Qr", "--pin=false", &local]);
+        board.does(&["pin", "add", "--no-status", &folder]);
         assert!(!kubo.has_pinned(&folder, "recursive"));
         std::fs::write(block_file(kubo, b"a-long-name"), "").unwrap();
         board.refuses(&["ipfs", "gc"], "is damaged");

@@ -867,7 +867,36 @@ fn an_upper_pin_shows_nothing_that_the_lower_cluster_withholds() {
     below.add_user("ann", &[]);
     below.runs("access Ann --owner ann");
     top.does(&["pin", "add", "--no-status", &tax]);
-    assert!(wait_says(top, &tax, "upper0", "pin_error").contains("private files"));
+    assert!(wait_says(top, &tax, "upper0", "pin_error").contains("restricted folder"));
+
+    let local = lower.local("photos", &[("a", "a photo"), ("b", "another photo")]);
+    let photos = below.does(&["add", "-Q", "--wait", &local]);
+    below.runs("cp photos/a Ann");
+    top.does(&["pin", "add", "--wait", &photos]);
+    assert_eq!(record(&photos)["metadata"]["pinfold.public"], Value::Null);
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_upper_peer_keeps_only_the_pins_that_include_one_that_the_lower_cluster_refuses() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    below.add_user("ann", &[]);
+    below.runs("mkdir Ann; access Ann --owner ann");
+    let shared = below.add_bytes("shared", "on both levels", &["--wait", "--into", "Ann"]);
+    let local = upper.local("album", &[("shared", "on both levels")]);
+    let (album, other) = (add_above(top, below, &local), top.add_bytes("other", "unrelated", &["--wait"]));
+    top.runs(&format!(
+        "pin add --no-status {shared}; pin rm --no-status {album}; pin rm --no-status {other}"
+    ));
+    assert!(wait_says(top, &album, "upper0", "unpin_error").contains(&shared));
+    support::files::becomes(false, || below.ctl(&["pin", "ls", &other]).status.success());
+    below.runs("rm Ann/shared; removed --forget Ann/shared; ipfs gc");
+    top.does(&["recover", &shared]);
+    top.wait_status(&shared, "pinned", 1);
+    top.does(&["recover", &album]);
+    support::files::becomes(false, || below.ctl(&["pin", "ls", &album]).status.success());
 }
 
 #[test]
