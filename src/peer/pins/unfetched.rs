@@ -213,6 +213,23 @@ impl UnfetchedCheck {
         runtime::unblock(move || cids.into_iter().enumerate().filter_map(judge).collect()).await
     }
 
+    /// For each pin, whether it is certain that no board has ever completed it, for whatever reason.
+    pub(super) async fn never_completed(&self, cids: &[Cid]) -> Result<Vec<bool>> {
+        let answers = match self.answering_boards() {
+            (boards, false) => self.histories(&boards, &HISTORIES, cids).await,
+            (_, true) => None,
+        };
+        let Some(answers) = answers else { return Ok(vec![false; cids.len()]) };
+        let nobody_ever_left = self.nobody_ever_left()?;
+        let judge = |place: usize| {
+            let mut histories =
+                answers.iter().map(|all| all.get(place).copied().unwrap_or(FetchHistory::MayHaveHad));
+            proven_obstacle(histories.clone(), nobody_ever_left).is_some()
+                || nobody_ever_left && histories.all(|history| history == FetchHistory::Untried)
+        };
+        Ok((0..cids.len()).map(judge).collect())
+    }
+
     /// Whether a board has failed to answer, so that [`UnfetchedCheck::among`] finds nothing.
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed.load(Relaxed)

@@ -1,7 +1,6 @@
 //! Before a collection, an IPFS daemon has to pin what it stores for the pins that wait, since it keeps nothing else.
 
 use super::garbage::{would_drop, PAGE, PINS_AT_ONCE, VERIFY_TIMEOUT};
-use super::unfetched::PinPast;
 use super::PinService;
 use crate::placement::repin::CollectionGuard;
 use cid::Cid;
@@ -131,9 +130,9 @@ impl PinService {
         let unjudged =
             Vec::from_iter(failures.partial.iter().filter(|(_, may_go)| !**may_go).map(|(cid, _)| *cid));
         for cids in unjudged.chunks(PAGE) {
-            let pasts = self.unfetched_check().pasts(cids.to_vec()).await?;
-            for (cid, past) in cids.iter().zip(pasts) {
-                let is_guarded = past != PinPast::NeverFetched
+            let downloads = self.unfetched_check().never_completed(cids).await?;
+            for (cid, is_download) in cids.iter().zip(downloads) {
+                let is_guarded = !is_download
                     && self.local.find(cid)?.is_some()
                     && ipfs.has_unpinned_blocks(cid).await != Ok(false);
                 if is_guarded && !guard.releasable(&[*cid]).await?.contains(cid) {
