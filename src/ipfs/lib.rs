@@ -317,15 +317,6 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn has_unpinned_blocks(&self, _root: &Cid) -> Result<bool> {
         Ok(true)
     }
-    /// Reads the stored DAG below `root` until it finds one of these blocks. It fails if it cannot tell. Only a lower cluster
-    /// needs this.
-    async fn find_linked(
-        &self,
-        _root: &Cid,
-        _blocks: &std::collections::HashSet<Cid>,
-    ) -> Result<Option<Cid>> {
-        Ok(None)
-    }
     /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.
     async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         self.pin(request, progress).await

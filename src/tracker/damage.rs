@@ -151,6 +151,11 @@ impl Tracker {
         verifying.detach();
     }
 
+    /// Whether the copy of a pin waits for a repair.
+    pub fn is_damaged(&self, key: &[u8]) -> Result<bool> {
+        Ok(self.inner.record(key)?.is_some_and(|record| record.is_damaged()))
+    }
+
     /// Ends any earlier watch.
     pub fn watch_damage(&self) -> Arc<DamageWatch> {
         let watch = Arc::default();

@@ -940,8 +940,7 @@ async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pen
             "this pin stays, because its holder {holder} uses the same IPFS daemon: remove one of the two peers"
         )));
     }
-    if inner.ipfs.embedded().is_none() && inner.record(&job.key)?.is_some_and(|record| record.may_have_had())
-    {
+    if inner.ipfs.embedded().is_none() {
         Box::pin(unpinning_below::hand_over(inner, &job.cid()?)).await?;
     }
     if is_copy_lost(inner, job).await? {

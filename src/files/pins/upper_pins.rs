@@ -13,7 +13,7 @@ use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_peer::pins::NOT_PINNED;
 use pinfold_state::tree::publicity::is_shared_with_all;
-use pinfold_state::tree::Viewer;
+use pinfold_state::tree::{split_folders, Lookup as _, Viewer};
 use pinfold_state::{Pin, RequestId};
 
 /// Whether the leader or a restore may end a plain pin for the sake of another.
@@ -21,25 +21,39 @@ fn is_temporary(pin: &Pin) -> bool {
     [FOLLOW_KEY, PART_OF_KEY, PROVISIONAL_KEY].iter().any(|key| pin.metadata.contains_key(*key))
 }
 
+fn private(mut options: PinOptions) -> PinOptions {
+    options.metadata.insert(PUBLIC_KEY.to_owned(), false.to_string());
+    options
+}
+
 impl Files {
     pub fn suits_upper_cluster(pin: &Pin) -> bool {
         !pin.only_requested && pin.expire_at.is_zero() && !is_temporary(pin)
     }
 
-    /// Makes the pin of an upper cluster for a CID that has only other claims. Otherwise it does nothing.
+    /// Makes the pin of an upper cluster for a CID that has only other claims, or has had them. Otherwise it does nothing.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Conflict`] if that would open private content, or change what somebody's plain pin is for.
     #[boxed]
     pub async fn add_upper_claim(&self, cid: Cid, mut wanted: PinOptions) -> Result<()> {
         let view = self.pins()?;
-        let Some(pin) = view.find(&cid)?.filter(|pin| !Files::suits_upper_cluster(pin)) else {
-            return Ok(());
+        let pin = view.find(&cid)?;
+        // The CID that a folder was added with also covers the files that have left it.
+        let is_former_folder = || {
+            Ok::<_, Error>(
+                self.tree.bundle(&cid)?.pin.0 != cid || !split_folders(&self.tree, &cid)?.is_empty(),
+            )
+        };
+        let pin = match pin {
+            None if is_former_folder()? => return view.pin(cid, private(wanted)).await.map(drop),
+            Some(pin) if !Files::suits_upper_cluster(&pin) => pin,
+            _ => return Ok(()),
         };
         if pin.only_requested {
             let files = self.clone();
             if runtime::unblock(move || files.needs_private_mark(&pin)).await? {
-                wanted.metadata.insert(PUBLIC_KEY.to_owned(), false.to_string());
+                wanted = private(wanted);
             }
         } else {
             wanted = PinOptions { expire_at: None, ..view.options_of(&cid, wanted)? };

@@ -532,10 +532,6 @@ impl Ipfs for Kubo {
         self.read_dag(root, mode).await
     }
 
-    async fn find_linked(&self, root: &Cid, blocks: &std::collections::HashSet<Cid>) -> Result<Option<Cid>> {
-        self.find_below(root, blocks).await
-    }
-
     async fn has_unpinned_blocks(&self, root: &Cid) -> Result<bool> {
         self.find_unpinned_block(root).await
     }

@@ -12,7 +12,7 @@ use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::types::PinMode;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 /// Blocks in one search for indirect pins. Kubo walks all its pins for each search.
 const BLOCKS_PER_SEARCH: usize = 500;
@@ -68,7 +68,11 @@ impl Kubo {
                 Err(error) if error.kind() == Kind::Ipfs || error.message().contains(IO_ERROR) => {
                     failed_read.get_or_insert(error);
                 }
-                Err(error) if error.kind() == Kind::Corrupt => found = StoredDag::Unusable,
+                Err(error) if error.kind() == Kind::Corrupt => {
+                    found = StoredDag::Unusable;
+                    // Kubo follows the links of a damaged block too.
+                    has_skipped_links |= mode == PinMode::Recursive;
+                }
                 Err(error) if is_unsupported(&error) => has_skipped_links |= mode == PinMode::Recursive,
                 Err(error) => return Err(error),
             }
@@ -133,23 +137,6 @@ impl Kubo {
             }
         }
         Ok(!without_pin.is_empty() && !self.are_below_pins(&without_pin).await?)
-    }
-
-    /// See [`Ipfs::find_linked`].
-    pub(super) async fn find_below(&self, root: &Cid, blocks: &HashSet<Cid>) -> Result<Option<Cid>> {
-        // A block is the same under either version of its CID.
-        let wanted: HashMap<_, _> = blocks.iter().map(|cid| (*cid.hash(), *cid)).collect();
-        let mut walk = DagWalk::new();
-        walk.begin(*root);
-        while let Some(cid) = walk.next_unvisited() {
-            if let Some(found) = wanted.get(cid.hash()) {
-                return Ok(Some(*found));
-            }
-            if cid.codec() != hash::RAW {
-                walk.arrived(&cid, &self.read_verified(&cid, BlockRead::Stored).await?)?;
-            }
-        }
-        Ok(None)
     }
 
     /// Whether recursive pins of other CIDs keep all of these blocks.

@@ -332,8 +332,11 @@ impl PinService {
         }
         match local.ipfs.pin_state(&pin.cid).await? {
             state if plan::covers(state, pin.mode, None) => Ok(false),
-            // That pin keeps the root, but nothing below it.
-            IpfsPin::Direct if !local.tree().has_files(&pin.cid)? => {
+            // That pin keeps the root, but nothing below it. No search finds the blocks below one that a repair has dropped.
+            IpfsPin::Direct
+                if !local.tree().has_files(&pin.cid)?
+                    && !local.tracker().is_damaged(&pin.cid.to_bytes())? =>
+            {
                 Ok(local.ipfs.has_unpinned_blocks(&pin.cid).await != Ok(false))
             }
             _ => Ok(true),

@@ -788,3 +788,36 @@ fn a_collection_spares_the_files_below_the_damaged_folder_block_of_a_queued_uplo
     });
     assert!(block_file(kubo, b"intact content").exists());
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn damage_to_a_download_that_no_board_has_finished_stops_no_collection() {
+    let Some(fold) = impatient(1) else { return };
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let leaf = put_block(&fold, "intact", &[]);
+    let root = put_links(&fold, &[&put_links(&fold, &[&leaf]), &cid_of(1)]);
+    board.does(&["pin", "add", "--no-status", &root]);
+    board.wait_status(&root, "pin_error", 1);
+    std::fs::write(block_file(kubo, leaf.as_bytes()), json!([{ "/": cid_of(2) }]).to_string()).unwrap();
+    assert!(collects_in_time(board));
+    assert!(!board.does(&["ls", "--lost"]).contains(&root));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_collection_spares_the_blocks_below_one_that_a_repair_has_dropped() {
+    let Some(mut fold) = impatient(3) else { return };
+    fold.cluster.peers[2].kill();
+    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
+    let leaf = put_block(&fold, "intact", &[]);
+    let folder = put_links(&fold, &[&leaf]);
+    let root = put_links(&fold, &[&folder, &cid_of(1)]);
+    // The other live board must not fetch a good copy of the folder block.
+    board.json("POST", &format!("/pins/{root}?replication=1&user-allocations={}", board.id()));
+    board.refuses(&["ipfs", "gc", "--local"], "would drop its blocks");
+    std::fs::write(block_file(kubo, leaf.as_bytes()), "").unwrap();
+    board.refuses(&["ipfs", "gc", "--local"], "is damaged");
+    becomes(false, || kubo.output(&["--offline", "block", "stat", &folder]).status.success());
+    board.refuses(&["ipfs", "gc", "--local"], "would drop its blocks");
+    kubo.ok(&["--offline", "block", "stat", &leaf]);
+}

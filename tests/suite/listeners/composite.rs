@@ -890,7 +890,7 @@ fn an_upper_peer_keeps_only_the_pins_that_include_one_that_the_lower_cluster_ref
     top.runs(&format!(
         "pin add --no-status {shared}; pin rm --no-status {album}; pin rm --no-status {other}"
     ));
-    assert!(wait_says(top, &album, "upper0", "unpin_error").contains(&shared));
+    assert!(wait_says(top, &album, "upper0", "unpin_error").contains("shares blocks"));
     support::files::becomes(false, || below.ctl(&["pin", "ls", &other]).status.success());
     below.runs("rm Ann/shared; removed --forget Ann/shared; ipfs gc");
     top.does(&["recover", &shared]);
@@ -952,4 +952,39 @@ fn a_middle_peer_holds_an_upload_for_a_pin_that_it_has_given_to_another_peer_bef
     below.does(&["ipfs", "gc"]);
     assert_stored(below, &[cid]);
     cabin.peers[0].signal("CONT");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_pin_of_a_folder_from_which_a_file_was_deleted_below_is_private_there() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let local = lower.local("album", &[("open", "for all"), ("secret", "deleted")]);
+    let album = below.does(&["add", "-Q", "--wait", &local]);
+    below.runs("rm album/secret; removed --forget album/secret");
+    support::files::becomes(true, || !below.does(&["pin", "ls"]).contains(&album));
+    top.does(&["pin", "add", "--wait", &album]);
+    assert_eq!(below.json("GET", &format!("/allocations/{album}"))["metadata"]["pinfold.public"], "false");
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_upper_peer_keeps_an_incomplete_pin_that_shares_a_block_with_a_refused_one() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let part = ipfs_fed(below, &["block", "put"], b"in both pins");
+    let [incomplete, refused] = [cid_of(1), "bafkqaaa".to_owned()].map(|other| {
+        let links = serde_json::json!([{ "/": part.trim() }, { "/": other }]).to_string();
+        ipfs_fed(below, &["dag", "put"], links.as_bytes()).trim().to_owned()
+    });
+    below.does(&["pin", "add", "--wait", "--expire-in", "1h", "--public", &refused]);
+    for cid in [&incomplete, &refused] {
+        top.does(&["pin", "add", "--no-status", cid]);
+        wait_says(top, cid, "upper0", "pin_error");
+    }
+    top.does(&["pin", "rm", "--no-status", &incomplete]);
+    assert!(wait_says(top, &incomplete, "upper0", "unpin_error").contains("shares blocks"));
 }
