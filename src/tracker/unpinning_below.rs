@@ -2,15 +2,16 @@
 //!
 //! A lower cluster collects garbage without asking this peer, so it must have those pins first.
 
-use super::plan::AttemptOutcome;
 use super::runner::{Inner, Tracker};
+use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::StatusFilter;
-use pinfold_ipfs::unixfs::hash::inline_content;
+use pinfold_ipfs::kubo::is_denied;
+use pinfold_ipfs::unixfs::hash::{inline_content, is_trusted};
 use pinfold_ipfs::unixfs::{links_of, may_link};
-use pinfold_ipfs::{is_unsupported, Ipfs, LocalPinOutcome, OnMissingBlock};
+use pinfold_ipfs::{is_unsupported, Ipfs, IpfsPin, LocalPinOutcome, OnMissingBlock};
 use pinfold_state::store::changes::ChangeMark;
 use pinfold_state::PinMode;
 use std::collections::{HashMap, HashSet};
@@ -35,9 +36,35 @@ pub(super) struct RecordedPins {
 struct BlockSet {
     hasher: RandomState,
     fingerprints: HashSet<u64>,
+    /// The blocks whose links are unknown, because the contacted board lacks them.
+    missing: Vec<Cid>,
+    /// Whether that board stores the root of a refused pin. Otherwise they may all be dead.
+    has_root: bool,
 }
 
 impl BlockSet {
+    async fn of(ipfs: &dyn Ipfs, pins: &HashMap<Cid, PinMode>) -> Result<BlockSet> {
+        let mut blocks = BlockSet::default();
+        for (cid, mode) in pins {
+            let named =
+                |error: Error| error.context(format!("reading {cid}, whose pin the lower cluster refuses"));
+            blocks.has_root |= read(ipfs, cid).await.map_err(named)?.is_some();
+            let missing = walk(ipfs, *cid, *mode, |block| blocks.insert(block)).await.map_err(named)?;
+            blocks.missing.extend(missing.into_iter().flatten());
+        }
+        Ok(blocks)
+    }
+
+    /// Whether blocks may have arrived that this set lacks.
+    async fn is_outdated(&self, ipfs: &dyn Ipfs) -> bool {
+        for cid in &self.missing {
+            if read(ipfs, cid).await != Ok(None) {
+                return true;
+            }
+        }
+        !self.has_root
+    }
+
     /// Returns whether there is room for more.
     fn insert(&mut self, cid: &Cid) -> bool {
         self.fingerprints.insert(self.hasher.hash_one(cid.hash()));
@@ -55,48 +82,61 @@ pub(super) async fn hand_over(inner: &Arc<Inner>, cid: &Cid) -> Result<()> {
         return Ok(());
     }
     let blocks = Tracker { inner: inner.clone() }.record_waiting_pins().await?;
-    let is_direct =
-        inner.record(&cid.to_bytes())?.is_some_and(|record| record.achieved == AttemptOutcome::Direct);
-    let mode = if is_direct { PinMode::Direct } else { PinMode::Recursive };
-    // A full cluster refuses pins, and needs the other unpins to make room.
-    if blocks.fingerprints.is_empty()
-        || walk(&*inner.ipfs, *cid, mode, |block| !blocks.may_contain(block)).await?
-    {
+    if blocks.fingerprints.is_empty() {
         return Ok(());
     }
-    Err(Error::conflict(
-        "this pin stays, because it shares blocks with a pin that the lower cluster refuses: see `pinfold status --filter \
-         pin_error`",
-    ))
+    // A full cluster refuses pins, and needs the other unpins to make room.
+    let is_direct = inner.ipfs.pin_state(cid).await? == IpfsPin::Direct;
+    let mode = if is_direct { PinMode::Direct } else { PinMode::Recursive };
+    let was_whole = inner.record(&cid.to_bytes())?.is_some_and(|record| record.may_have_had());
+    let reason = match walk(&*inner.ipfs, *cid, mode, |block| !blocks.may_contain(block)).await? {
+        None => "it shares blocks",
+        Some(missing) if was_whole && blocks.has_root && !missing.is_empty() => {
+            "not all of it can be read, and it may share blocks"
+        }
+        Some(_) => return Ok(()),
+    };
+    Err(Error::conflict(format!(
+        "this pin stays, because {reason} with a pin that the lower cluster refuses: settle or remove what `pinfold status \
+         --filter pin_error` lists"
+    )))
 }
 
-/// Visits the blocks of a DAG, as far as the contacted board stores their parents, while `visit` returns true. Returns whether
-/// it has reached the end.
+/// `None` if the contacted board has no usable copy of a block, or would never pin it.
+async fn read(ipfs: &dyn Ipfs, cid: &Cid) -> Result<Option<Bytes>> {
+    match ipfs.get_block(cid, false).await {
+        Err(error) if error.kind() == Kind::NotFound || is_unsupported(&error) || is_denied(&error) => {
+            Ok(None)
+        }
+        Err(error) if error.kind() == Kind::Ipfs && !is_trusted(cid.hash()) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Visits the blocks of a DAG for as long as `visit` returns true. If it reaches the end, it returns the blocks whose links it
+/// could not read.
 async fn walk(
     ipfs: &dyn Ipfs,
     root: Cid,
     mode: PinMode,
     mut visit: impl FnMut(&Cid) -> bool,
-) -> Result<bool> {
-    let (mut waiting, mut followed) = (vec![root], HashSet::new());
+) -> Result<Option<Vec<Cid>>> {
+    let (mut waiting, mut followed, mut missing) = (vec![root], HashSet::new(), Vec::new());
     while let Some(cid) = waiting.pop() {
         if inline_content(&cid).is_none() && !visit(&cid) {
-            return Ok(false);
+            return Ok(None);
         }
         if mode == PinMode::Direct || !may_link(&cid) || followed.contains(&cid) {
             continue;
         }
-        match ipfs.get_block(&cid, false).await.and_then(|block| links_of(&cid, &block)) {
-            Ok(links) if links.is_empty() => {}
-            Ok(links) => {
-                followed.insert(cid);
-                waiting.extend(links);
-            }
-            Err(error) if error.kind() == Kind::NotFound || is_unsupported(&error) => {}
-            Err(error) => return Err(error),
+        match read(ipfs, &cid).await?.and_then(|block| links_of(&cid, &block).ok()) {
+            Some(links) if links.is_empty() => continue,
+            Some(links) => waiting.extend(links),
+            None => missing.push(cid),
         }
+        followed.insert(cid);
     }
-    Ok(true)
+    Ok(Some(missing))
 }
 
 impl Tracker {
@@ -105,12 +145,8 @@ impl Tracker {
         let mut recorded = self.inner.recorded_below.lock().await;
         let (now, changed) =
             self.inner.store.pin_changes(recorded.mark).map(|found| (found.now, found.keys)).unzip();
-        let (changed, earlier) =
-            (changed.flatten(), Vec::from_iter(recorded.refused.keys().map(Cid::to_bytes)));
-        // An upload may have added to a refused pin.
-        let may_have_grown = changed.as_ref().is_none_or(|keys| earlier.iter().any(|key| keys.contains(key)));
-        let keys = if let Some(mut changed) = changed {
-            changed.extend(earlier);
+        let keys = if let Some(mut changed) = changed.flatten() {
+            changed.extend(recorded.refused.keys().map(Cid::to_bytes));
             stream::iter(changed).map(Ok).boxed()
         } else {
             let rows = self.rows(StatusFilter::parse("pin_queued,pinning,pin_error")?).pages(PAGE);
@@ -119,12 +155,9 @@ impl Tracker {
         let attempts = keys.map_ok(|key| self.record_below(key)).try_buffer_unordered(PINS_AT_ONCE);
         let refused: HashMap<Cid, PinMode> =
             attempts.try_filter_map(|refused| async move { Ok(refused) }).try_collect().await?;
-        if may_have_grown || refused != recorded.refused {
-            let mut blocks = BlockSet::default();
-            for (cid, mode) in &refused {
-                walk(&*self.inner.ipfs, *cid, *mode, |block| blocks.insert(block)).await?;
-            }
-            recorded.blocks = Arc::new(blocks);
+        let ipfs = &*self.inner.ipfs;
+        if refused != recorded.refused || recorded.blocks.is_outdated(ipfs).await {
+            recorded.blocks = Arc::new(BlockSet::of(ipfs, &refused).await?);
         }
         (recorded.mark, recorded.refused) = (now, refused);
         Ok(recorded.blocks.clone())

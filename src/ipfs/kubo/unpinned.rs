@@ -68,11 +68,7 @@ impl Kubo {
                 Err(error) if error.kind() == Kind::Ipfs || error.message().contains(IO_ERROR) => {
                     failed_read.get_or_insert(error);
                 }
-                Err(error) if error.kind() == Kind::Corrupt => {
-                    found = StoredDag::Unusable;
-                    // Kubo follows the links of a damaged block too.
-                    has_skipped_links |= mode == PinMode::Recursive;
-                }
+                Err(error) if error.kind() == Kind::Corrupt => found = StoredDag::Unusable,
                 Err(error) if is_unsupported(&error) => has_skipped_links |= mode == PinMode::Recursive,
                 Err(error) => return Err(error),
             }

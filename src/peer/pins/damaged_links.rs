@@ -19,33 +19,11 @@ impl PinService {
             return Ok(());
         }
         let mut pages = self.local.pages_of_pins(PAGE, |pins| pins);
-        while let Some(mut pins) = pages.try_next().await? {
-            let unfinished = self.unfinished_downloads(&pins).await?;
-            pins.retain(|pin| !unfinished.contains(&pin.cid));
+        while let Some(pins) = pages.try_next().await? {
             let checks = stream::iter(pins).map(|pin| self.check_links_of(pin));
             checks.buffer_unordered(PINS_AT_ONCE).try_collect::<()>().await?;
         }
         Ok(())
-    }
-
-    /// The pins that have failed for lack of content, and that no board has ever had. The collection deletes their blocks
-    /// anyway, and a report of damage would make them count as lost.
-    async fn unfinished_downloads(&self, pins: &[Pin]) -> Result<HashSet<Cid>> {
-        let mut failed = Vec::new();
-        for pin in pins {
-            if self.local.tracker().has_tried_fully(&pin.cid.to_bytes())? && self.is_plain_fetch(pin)? {
-                failed.push(pin.cid);
-            }
-        }
-        if failed.is_empty() {
-            return Ok(HashSet::new());
-        }
-        let verdicts = self.unfetched_check().never_completed(&failed).await?;
-        Ok(failed
-            .into_iter()
-            .zip(verdicts)
-            .filter_map(|(cid, is_unfinished)| is_unfinished.then_some(cid))
-            .collect())
     }
 
     /// Like `check_links`, for only these pins.

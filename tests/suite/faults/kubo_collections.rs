@@ -791,20 +791,6 @@ fn a_collection_spares_the_files_below_the_damaged_folder_block_of_a_queued_uplo
 
 #[test]
 #[ignore = "slow: waits for timeouts"]
-fn damage_to_a_download_that_no_board_has_finished_stops_no_collection() {
-    let Some(fold) = impatient(1) else { return };
-    let (board, kubo) = (fold.peer(0), &fold.kubos[0]);
-    let leaf = put_block(&fold, "intact", &[]);
-    let root = put_links(&fold, &[&put_links(&fold, &[&leaf]), &cid_of(1)]);
-    board.does(&["pin", "add", "--no-status", &root]);
-    board.wait_status(&root, "pin_error", 1);
-    std::fs::write(block_file(kubo, leaf.as_bytes()), json!([{ "/": cid_of(2) }]).to_string()).unwrap();
-    assert!(collects_in_time(board));
-    assert!(!board.does(&["ls", "--lost"]).contains(&root));
-}
-
-#[test]
-#[ignore = "slow: waits for timeouts"]
 fn a_collection_spares_the_blocks_below_one_that_a_repair_has_dropped() {
     let Some(mut fold) = impatient(3) else { return };
     fold.cluster.peers[2].kill();

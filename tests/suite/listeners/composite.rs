@@ -988,3 +988,47 @@ fn an_upper_peer_keeps_an_incomplete_pin_that_shares_a_block_with_a_refused_one(
     top.does(&["pin", "rm", "--no-status", &incomplete]);
     assert!(wait_says(top, &incomplete, "upper0", "unpin_error").contains("shares blocks"));
 }
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_upper_peer_keeps_a_pin_whose_lost_block_may_link_to_a_refused_one() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let refused = ipfs_fed(below, &["block", "put"], b"below the lost block").trim().to_owned();
+    let links = serde_json::json!([{ "/": refused }, "a folder block"]).to_string();
+    let folder = ipfs_fed(below, &["dag", "put"], links.as_bytes()).trim().to_owned();
+    top.does(&["pin", "add", "--wait", &folder]);
+    below.does(&["pin", "add", "--wait", "--expire-in", "1h", "--public", &refused]);
+    top.does(&["pin", "add", "--no-status", &refused]);
+    wait_says(top, &refused, "upper0", "pin_error");
+    support::damage::overwrite(&below.folder.join("ipfs"), b"a folder block");
+    top.does(&["pin", "rm", "--no-status", &folder]);
+    assert!(wait_says(top, &folder, "upper0", "unpin_error").contains("may share blocks"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_refused_pin_keeps_what_its_root_links_to_once_that_has_arrived_and_nothing_else() {
+    let Some(lower) = Proxied::of(1) else { return };
+    let (below, kubo) = (lower.peer(0), &lower.kubos[0]);
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(below)]));
+    let top = &upper.peers[0];
+    let [child, other] = ["child", "other"].map(|name| top.add_bytes(name, name, &["--wait"]));
+    let links = serde_json::json!([{ "/": child }]).to_string();
+    let root = hash::cid_of(1, hash::DAG_JSON, links.as_bytes()).to_string();
+    // Kubo answers with an error for any block with this hash.
+    let md5 =
+        cid::Cid::new_v1(hash::DAG_PB, cid::multihash::Multihash::wrap(0xd5, &[7; 16]).unwrap()).to_string();
+    for cid in [&root, &md5] {
+        below.does(&["pin", "add", "--no-status", "--expire-in", "1h", "--public", cid]);
+        top.does(&["pin", "add", "--no-status", cid]);
+        wait_says(top, cid, "upper0", "pin_error");
+    }
+    top.does(&["pin", "rm", "--no-status", &other]);
+    support::files::becomes(false, || kubo.has_pinned(&other, "recursive"));
+    ipfs_fed(below, &["block", "put", "--cid-codec=dag-json"], links.as_bytes());
+    top.does(&["pin", "rm", "--no-status", &child]);
+    assert!(wait_says(top, &child, "upper0", "unpin_error").contains("shares blocks"));
+}
