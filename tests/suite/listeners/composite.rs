@@ -1004,6 +1004,8 @@ fn an_upper_peer_keeps_a_pin_whose_lost_block_may_link_to_a_refused_one() {
     top.does(&["pin", "add", "--no-status", &refused]);
     wait_says(top, &refused, "upper0", "pin_error");
     support::damage::overwrite(&below.folder.join("ipfs"), b"a folder block");
+    // The first read finds the damage. From then on, the block is missing.
+    assert!(!ipfs(below, &["--offline", "block", "get", &folder]).output().unwrap().status.success());
     top.does(&["pin", "rm", "--no-status", &folder]);
     assert!(wait_says(top, &folder, "upper0", "unpin_error").contains("may share blocks"));
 }
@@ -1013,7 +1015,7 @@ fn an_upper_peer_keeps_a_pin_whose_lost_block_may_link_to_a_refused_one() {
 fn a_refused_pin_keeps_what_its_root_links_to_once_that_has_arrived_and_nothing_else() {
     let Some(lower) = Proxied::of(1) else { return };
     let (below, kubo) = (lower.peer(0), &lower.kubos[0]);
-    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(below)]));
+    let upper = above(&[&lower.cluster]);
     let top = &upper.peers[0];
     let [child, other] = ["child", "other"].map(|name| top.add_bytes(name, name, &["--wait"]));
     let links = serde_json::json!([{ "/": child }]).to_string();
