@@ -267,7 +267,7 @@ impl Tracker {
                 return Ok(found.while_silent(Some(&outage.unwrap_or_else(|| Outage::begins(&error)))));
             }
         };
-        self.inner.correct(&key, known.as_ref(), state)?;
+        self.inner.correct(&key, known.as_ref(), state).await?;
         self.inner.row_of(key).map(|(row, _)| row)
     }
 
@@ -285,7 +285,7 @@ impl Tracker {
         let key = cid.to_bytes();
         if let Some(known) = self.inner.record(&key)? {
             let state = runtime::timeout(SYNC_TIMEOUT, "IPFS", self.inner.ipfs.pin_state(cid)).await?;
-            self.inner.correct(&key, Some(&known), state)?;
+            self.inner.correct(&key, Some(&known), state).await?;
         }
         self.inner.row_of(key).map(|(row, _)| row)
     }
@@ -464,7 +464,13 @@ impl Inner {
 
     /// Corrects a record to match the pin `state` in IPFS, and returns whether it changed. Skips CIDs with a
     /// pending job. `known` is the record from before IPFS was asked: a job that has ended since outdates the answer.
-    pub(super) fn correct(&self, key: &[u8], known: Option<&TrackerRecord>, state: IpfsPin) -> Result<bool> {
+    pub(super) async fn correct(
+        &self,
+        key: &[u8],
+        known: Option<&TrackerRecord>,
+        state: IpfsPin,
+    ) -> Result<bool> {
+        let hides_pins = self.may_hide_pins().await;
         let (pin, record) = (self.pin(key)?, self.record(key)?);
         if record.as_ref() != known {
             return Ok(false);
@@ -490,12 +496,18 @@ impl Inner {
             Correction::Gone if pin.is_some() && record.is_some_and(|record| record.may_have_had()) => {
                 return Ok(false)
             }
+            Correction::Gone if hides_pins => return Ok(false),
             Correction::Gone => {
                 self.queue.lock().forget_retry(key);
                 self.put_record(key, None)?;
             }
         }
         Ok(true)
+    }
+
+    /// A lower cluster does not list a pin that has failed there, so only its answer to an unpin shows that the pin is gone.
+    async fn may_hide_pins(&self) -> bool {
+        self.ipfs.is_cluster().await != Ok(false)
     }
 
     /// Adopts a pin that IPFS already has but this peer has no record of, if it is allocated here. Returns
@@ -813,8 +825,8 @@ async fn run(inner: Arc<Inner>, job: Job) {
     if result.as_ref().is_err_and(|error| matches!(error.kind(), Kind::Timeout | Kind::Unavailable)) {
         // The outcome is unknown, and the call may still be running.
         inner.queue.lock().give_up(&job.key, inner.now());
-        if let Ok(Some(done)) = inner.outcome(&job).await {
-            result = Ok(done);
+        if job.op == Op::Pin || !inner.may_hide_pins().await {
+            result = inner.outcome(&job).await.ok().flatten().map_or(result, Ok);
         }
     }
     if job.op == Op::Unpin {

@@ -366,7 +366,7 @@ async fn confirm(inner: &Arc<Inner>, suspect: SuspectRecord) -> Result<Option<(S
     if contradicted {
         let known = inner.record(&key)?;
         let state = inner.ipfs.pin_state(&cid).await?;
-        corrected = inner.correct(&key, known.as_ref(), state)?;
+        corrected = inner.correct(&key, known.as_ref(), state).await?;
     }
     let (row, _) = inner.row_of(key)?;
     let in_error = row.status.is_error() || row.status == TrackerStatus::UnexpectedlyUnpinned;

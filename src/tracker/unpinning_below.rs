@@ -38,8 +38,6 @@ struct BlockSet {
     fingerprints: HashSet<u64>,
     /// The blocks whose links are unknown, because the contacted board lacks them.
     missing: Vec<Cid>,
-    /// Whether that board stores the root of a refused pin. Otherwise they may all be dead.
-    has_root: bool,
 }
 
 impl BlockSet {
@@ -48,7 +46,6 @@ impl BlockSet {
         for (cid, mode) in pins {
             let named =
                 |error: Error| error.context(format!("reading {cid}, whose pin the lower cluster refuses"));
-            blocks.has_root |= read(ipfs, cid).await.map_err(named)?.is_some();
             let missing = walk(ipfs, *cid, *mode, |block| blocks.insert(block)).await.map_err(named)?;
             blocks.missing.extend(missing.into_iter().flatten());
         }
@@ -62,7 +59,7 @@ impl BlockSet {
                 return true;
             }
         }
-        !self.has_root
+        false
     }
 
     /// Returns whether there is room for more.
@@ -91,7 +88,7 @@ pub(super) async fn hand_over(inner: &Arc<Inner>, cid: &Cid) -> Result<()> {
     let was_whole = inner.record(&cid.to_bytes())?.is_some_and(|record| record.may_have_had());
     let reason = match walk(&*inner.ipfs, *cid, mode, |block| !blocks.may_contain(block)).await? {
         None => "it shares blocks",
-        Some(missing) if was_whole && blocks.has_root && !missing.is_empty() => {
+        Some(missing) if was_whole && !missing.is_empty() => {
             "not all of it can be read, and it may share blocks"
         }
         Some(_) => return Ok(()),

@@ -561,6 +561,10 @@ impl Ipfs for Kubo {
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {
         if self.config.unpin_disable {
+            // The tracker does not go by a lower cluster's list, so this is how it notices an unpin by hand.
+            if self.client.is_cluster() == Some(true) && self.pin_state(cid).await? == IpfsPin::Unpinned {
+                return Ok(());
+            }
             return Err(Error::forbidden(
                 "unpinning is disallowed on this peer (ipfs_connector.ipfshttp.unpin_disable)",
             ));

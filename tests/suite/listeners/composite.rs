@@ -1008,6 +1008,15 @@ fn an_upper_peer_keeps_a_pin_whose_lost_block_may_link_to_a_refused_one() {
     assert!(!ipfs(below, &["--offline", "block", "get", &folder]).output().unwrap().status.success());
     top.does(&["pin", "rm", "--no-status", &folder]);
     assert!(wait_says(top, &folder, "upper0", "unpin_error").contains("may share blocks"));
+
+    // The lower cluster does not list its damaged pin, which must not pass for an unpin.
+    below.wait_status(&folder, "pin_error", 1);
+    top.ctl(&["sync", &folder]);
+    top.does(&["pin", "rm", "--no-status", &refused]);
+    support::files::becomes(false, || {
+        top.ctl(&["recover", &folder]);
+        below.does(&["pin", "ls"]).contains(&folder)
+    });
 }
 
 #[test]
@@ -1033,4 +1042,23 @@ fn a_refused_pin_keeps_what_its_root_links_to_once_that_has_arrived_and_nothing_
     ipfs_fed(below, &["block", "put", "--cid-codec=dag-json"], links.as_bytes());
     top.does(&["pin", "rm", "--no-status", &child]);
     assert!(wait_says(top, &child, "upper0", "unpin_error").contains("shares blocks"));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn an_upper_peer_keeps_a_pin_on_another_lower_board_while_one_is_refused() {
+    let Some(_) = support::kubo::needed() else { return };
+    let lower = leaf(2, "lower");
+    let upper = above(&[&lower]);
+    let (top, far) = (&upper.peers[0], &lower.peers[1]);
+    let file = ipfs_fed(far, &["block", "put"], b"only on the far board").trim().to_owned();
+    let links = serde_json::json!([{ "/": file }]).to_string();
+    let folder = ipfs_fed(far, &["dag", "put"], links.as_bytes()).trim().to_owned();
+    let on_far = format!("replication=1&user-allocations={}", far.id());
+    far.json("POST", &format!("/pins/{folder}?{on_far}"));
+    far.json("POST", &format!("/pins/{file}?{on_far}&expire-in=1h&meta-pinfold.public=true"));
+    top.runs(&format!("pin add --wait {folder}; pin add --no-status {file}"));
+    wait_says(top, &file, "upper0", "pin_error");
+    top.does(&["pin", "rm", "--no-status", &folder]);
+    assert!(wait_says(top, &folder, "upper0", "unpin_error").contains("may share blocks"));
 }
