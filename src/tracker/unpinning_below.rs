@@ -87,14 +87,14 @@ pub(super) async fn hand_over(inner: &Arc<Inner>, cid: &Cid) -> Result<()> {
     let mode = if is_direct { PinMode::Direct } else { PinMode::Recursive };
     let was_whole = inner.record(&cid.to_bytes())?.is_some_and(|record| record.may_have_had());
     let reason = match walk(&*inner.ipfs, *cid, mode, |block| !blocks.may_contain(block)).await? {
-        None => "it shares blocks",
+        None => "its content shares blocks",
         Some(missing) if was_whole && !missing.is_empty() => {
-            "not all of it can be read, and it may share blocks"
+            "not all of its content can be read, and it may share blocks"
         }
         Some(_) => return Ok(()),
     };
     Err(Error::conflict(format!(
-        "this pin stays, because {reason} with a pin that the lower cluster refuses: settle or remove what `pinfold status \
+        "this unpin waits, because {reason} with a pin that the lower cluster refuses: settle or remove what `pinfold status \
          --filter pin_error` lists"
     )))
 }
