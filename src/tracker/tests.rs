@@ -378,7 +378,11 @@ fn an_answer_from_before_a_job_has_ended_corrects_nothing() {
     bench.pin(1, PinMode::Recursive);
     bench.wait_status(1, TrackerStatus::Pinned);
     let corrects = |known: Option<TrackerRecord>| {
-        bench.tracker.inner.correct(&cid(1).to_bytes(), known.as_ref(), pinfold_ipfs::IpfsPin::Unpinned)
+        block_on(bench.tracker.inner.correct(
+            &cid(1).to_bytes(),
+            known.as_ref(),
+            pinfold_ipfs::IpfsPin::Unpinned,
+        ))
     };
     assert_eq!([corrects(before), corrects(bench.record(1))], [Ok(false), Ok(true)]);
 }
