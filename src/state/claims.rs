@@ -3,7 +3,7 @@
 //! There are three kinds: the plain pin, the requests of the pinning service, and entries of the file tree.
 //! Each kind has its own [`ClaimShare`]. The record has the highest number of copies, is public if any claim
 //! is, and is removed with the last claim. Most CIDs have one kind of claim, so the shares get a row only
-//! when the record does not imply them.
+//! when the record does not imply them. The [claim of an upper cluster](super::upper_pins) uses the plain pin's share.
 //!
 //! Used from [`CLAIMS`](super::version::CLAIMS) on. This module must never remove a peer from a pin's
 //! allocations: the leader does that, once the other holders have verified their copies.
@@ -11,6 +11,7 @@
 use super::codec::FORMAT_9;
 use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, direct_pins, Lookup, ReplicationFactors};
+use super::upper_pins::UpperClaim;
 use super::{version, Event, Member, Pin, PinRequest};
 use crate::store::{record, Table};
 use cid::Cid;
@@ -118,8 +119,11 @@ pub(super) struct Claims {
     pub(super) shares: ClaimShares,
     /// Whether the claim that gave the record its name has ended.
     pub(super) needs_label: bool,
-    has_lost_pin: bool,
-    /// Whether only files and hidden claims kept the CID before this command.
+    /// The share of the plain pin that this command has ended.
+    pub(super) former_pin: Option<ClaimShare>,
+    /// Meanwhile `record` lacks it, so that no other claim copies it with the metadata.
+    pub(super) upper: Option<UpperClaim>,
+    /// Whether only files and claims that share nothing kept the CID before this command.
     was_for_files: bool,
     /// Whether the record becomes direct when its replaced claims have ended.
     is_direct_later: bool,
@@ -147,7 +151,15 @@ impl Claims {
         txn.pin(cid)?.map(|record| Claims::of(txn, record)).transpose()
     }
 
-    pub(super) fn of(txn: &Transaction, record: Pin) -> Result<Claims> {
+    pub(super) fn of(txn: &Transaction, mut record: Pin) -> Result<Claims> {
+        let upper = match record.upper_claim() {
+            Some(claim) if txn.speaks(version::UPPER_PINS)? => Some(claim),
+            _ => None,
+        };
+        let shares_nothing = upper.is_some() && record.is_unshared_upper_pin();
+        if upper.is_some() {
+            record.set_upper_claim(None);
+        }
         let is_indexed = record.replacements().next().is_some() && txn.speaks(version::REPLACEMENTS)?;
         let shares = ClaimShares::of(txn, &record)?;
         let deepening =
@@ -157,11 +169,12 @@ impl Claims {
             is_deepened: deepening.is_some(),
             is_requested: deepening == Some(direct_pins::Deepening::Requests),
             shares,
-            was_for_files: !record.has_open_claim(),
+            was_for_files: (record.only_requested || shares_nothing) && !record.has_open_request(),
             is_direct_later: is_indexed && record.is_direct_later() && txn.speaks(version::HIDDEN_CLAIMS)?,
             record,
             needs_label: is_indexed,
-            has_lost_pin: false,
+            former_pin: None,
+            upper,
             is_indexed,
         })
     }
@@ -207,9 +220,22 @@ impl Claims {
         self.record.set_direct_later(false);
     }
 
+    /// Makes the record recursive for good. Another claim's public mark was meant for one block.
+    pub(super) fn deepen_for_upper_pin(&mut self) {
+        let is_public = self.shares.pin.is_some_and(ClaimShare::is_public);
+        if self.record.is_first_block_only() && (is_public || !self.is_upper_pin()) {
+            self.deepen_for_request();
+            self.is_requested = false;
+        }
+        (self.record.mode, self.is_direct_later) = (PinMode::Recursive, false);
+        self.record.set_direct_later(false);
+    }
+
+    /// Ends the plain pin, even if it is an upper cluster's.
     pub(super) fn unpin(&mut self) {
-        self.has_lost_pin = self.shares.pin.take().is_some();
-        self.needs_label |= self.has_lost_pin;
+        self.upper.take_if(|claim| claim.is_plain_pin);
+        self.former_pin = self.shares.pin.take();
+        self.needs_label |= self.former_pin.is_some();
         self.shares.files.take_if(|_| planted::is(Bug::UnpinTakesFiles));
     }
 
@@ -221,13 +247,17 @@ impl Claims {
     /// Marks one claim as public (the plain pin, if there is one), or all of them as private. Returns the
     /// record.
     pub(super) fn mark(mut self, txn: &mut Transaction, on: bool) -> ApplyResult<Pin> {
-        let marks_added = !on || self.shares.pin.is_none();
+        // The mark of a file ends when it is removed or restricted, but that of an upper pin would not.
+        let is_for_files = self.is_unshared_upper_pin() && self.shares.files.is_some();
+        let marks_added = !on || self.shares.pin.is_none() || is_for_files;
         let has_added = marks_added && tree::mark_added(txn, &self.record.cid, on)?;
         let ClaimShares { pin, requests, files } = &mut self.shares;
         if !on {
             files.iter_mut().for_each(|files| files.public = Some(false));
             self.mark_pins_private();
-        } else if let Some(share) = [pin, files, requests].into_iter().flatten().find(|_| !has_added) {
+        } else if let Some(share) =
+            [pin, files, requests].into_iter().skip(is_for_files.into()).flatten().find(|_| !has_added)
+        {
             share.public = Some(true);
         }
         self.keep(txn)
@@ -266,6 +296,7 @@ impl Claims {
         if let Some(requests) = self.shares.requests.as_mut().filter(|_| is_replaced) {
             requests.public.get_or_insert(false);
         }
+        self.store_upper_claim();
         if self.shares.files.is_none() {
             tree::deleted_files::forget(txn, &cid)?;
         }
@@ -289,7 +320,7 @@ impl Claims {
         }
         // The leader does not adjust a folder's pin while it is also a plain pin, so it has to look again
         // now.
-        if self.has_lost_pin && self.shares.files.is_some() {
+        if self.former_pin.is_some() && self.shares.files.is_some() {
             tree::ask_for_review(txn)?;
         }
         let added = if self.shares.files.is_some() { txn.added_index(&cid)? } else { Vec::new() };

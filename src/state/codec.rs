@@ -67,6 +67,8 @@ pub(super) const FORMAT_20: u8 = 20;
 pub(super) const FORMAT_21: u8 = 21;
 /// Introduced with cluster version 29.
 pub(super) const FORMAT_22: u8 = 22;
+/// Introduced with cluster version 39.
+pub(super) const FORMAT_23: u8 = 23;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

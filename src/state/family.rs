@@ -30,6 +30,7 @@ use super::transaction::{ApplyResult, Transaction};
 use super::tree::TreeChange;
 use super::trust::TrustChange;
 use super::types::{Event, Outcome};
+use super::upper_pins::UpperPinChange;
 use super::version::RaiseVersion;
 use crate::store::record::{self, DecodeError};
 use crate::store::StateStore;
@@ -308,4 +309,6 @@ families! {
     Handover(HandoverNote),
     /// Note that a member pins in a Kubo.
     Kubo(KuboUse),
+    /// End the claim of an upper cluster.
+    UpperPin(UpperPinChange),
 }

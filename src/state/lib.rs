@@ -57,6 +57,7 @@ pub mod transfer;
 pub mod tree;
 mod trust;
 mod types;
+pub mod upper_pins;
 pub mod version;
 
 pub use crate::store::{Applied, RaftId};

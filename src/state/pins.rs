@@ -8,6 +8,7 @@ use super::pin::{Pin, PinMode};
 use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, Lookup as _};
 use super::types::{Event, Outcome};
+use super::upper_pins::{self, UpperClaim, UpperScope};
 use super::{names, version, Command};
 use crate::compat::before_claims;
 use crate::store::record::Blob;
@@ -120,7 +121,9 @@ impl CommandFamily for PinChange {
         let is_accepted = |pin: &Pin| {
             let mut marked = pin.clone();
             marked.keep_mark(Some(false));
-            pin.mode == PinMode::Recursive && marked.check().is_ok()
+            marked.set_upper_claim(Some(UpperClaim { scope: UpperScope::Unshared, is_plain_pin: false }));
+            // The plain pin that is there may have no room for an upper claim.
+            pin.mode == PinMode::Recursive && pin.upper_pin().is_none() && marked.check().is_ok()
         };
         match self {
             PinChange::Put(pin) => is_accepted(pin),
@@ -153,6 +156,11 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(ApplyError::Answer)?;
     let inherited = tree::inherited_mark(txn, &pin.cid, tree::NewClaim::Pin)?;
+    let has_upper_pins = txn.speaks(version::UPPER_PINS)?;
+    if let Some(scope) = pin.upper_pin().filter(|_| has_upper_pins) {
+        pin.keep_mark(inherited);
+        return upper_pins::add(txn, pin, scope);
+    }
     if let Some(mut claims) = Claims::load(txn, &pin.cid)? {
         if claims.is_indexed
             && claims.record.mode == PinMode::Recursive
@@ -192,7 +200,10 @@ fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
         let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
         // A deepened pin can outlast its requests, and a mark has to end its row.
         let is_deepened = claims.is_deepened && txn.speaks(version::REQUESTED_DEPTH)?;
-        if claim || is_deepened || is_shared && txn.has_claims()? {
+        if has_upper_pins {
+            claims.keep_upper_claim_beside(&pin);
+        }
+        if claim || is_deepened || claims.upper.is_some() || is_shared && txn.has_claims()? {
             claims.pin(pin);
             return claims.keep(txn);
         }
@@ -271,7 +282,8 @@ fn remove(txn: &mut Transaction, cid: &Cid, expiry: Option<Timestamp>) -> ApplyR
     Ok((outcome, events))
 }
 
-/// Ends the plain pin and, unless it has expired, the requests. Files stay.
+/// Ends the plain pin and, unless it has expired, the requests. Files stay, and so does the claim of an upper cluster if there
+/// is anything else to end.
 fn end_claims(txn: &mut Transaction, old: Pin, has_expired: bool) -> ApplyResult<(Outcome, Vec<Event>)> {
     if has_expired && old.only_requested {
         return Ok((Outcome::Done, Vec::new()));
@@ -280,7 +292,9 @@ fn end_claims(txn: &mut Transaction, old: Pin, has_expired: bool) -> ApplyResult
         return Err(ApplyError::Answer(Error::not_found("pin is not part of the pinset")));
     }
     let mut claims = Claims::of(txn, old.clone())?;
-    claims.unpin();
+    if !claims.is_upper_pin() || old.requests.is_empty() {
+        claims.unpin();
+    }
     if !has_expired {
         for request in &old.requests {
             names::ended(txn, &old, request)?;

@@ -9,6 +9,7 @@ use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::requests::{self, PinV5, MAX_REQUEST_METADATA, MAX_REQUEST_NAME};
 use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{EntryId, Lookup, StoredCid, Viewer, REMOVED, ROOT};
+use super::upper_pins::UpperScope;
 use super::{codec, names, version, Event, Outcome, Pin, PinRequest, RequestId};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
@@ -121,7 +122,11 @@ impl Pin {
 
     /// Whether it has a claim that every reader of the pin list may know of.
     pub fn has_open_claim(&self) -> bool {
-        !self.only_requested || self.has_open_request()
+        self.has_open_pin() || self.has_open_request()
+    }
+
+    fn has_open_pin(&self) -> bool {
+        !self.only_requested && self.upper_pin() != Some(UpperScope::Hidden)
     }
 
     pub(crate) fn has_open_request(&self) -> bool {
@@ -130,9 +135,11 @@ impl Pin {
 
     /// As [`Pin::has_open_claim`], but the claim of a replaced entry goes by that entry's present readers.
     pub fn has_open_claim_in(&self, tree: &impl Lookup) -> Result<bool> {
-        for request in
-            self.requests.iter().filter(|request| self.only_requested && !request.has_flag(HIDDEN_KEY))
-        {
+        Ok(self.has_open_pin() || self.has_open_request_in(tree)?)
+    }
+
+    pub(crate) fn has_open_request_in(&self, tree: &impl Lookup) -> Result<bool> {
+        for request in self.requests.iter().filter(|request| !request.has_flag(HIDDEN_KEY)) {
             let entry = request
                 .entry()
                 .map_or(Ok(None), |id| tree.path_to(id))?
@@ -141,7 +148,7 @@ impl Pin {
                 return Ok(true);
             }
         }
-        Ok(!self.only_requested)
+        Ok(false)
     }
 
     /// Whether its plain pin is a direct one, although the record is recursive for a replaced claim.
@@ -262,6 +269,11 @@ struct FormerClaim {
 impl FormerClaim {
     fn take_plain(claims: &mut Claims) -> Option<FormerClaim> {
         let (share, expiry) = (claims.shares.pin?, claims.record.expire_at);
+        // The replacement is about the other claims, and its own claim would show what the upper pin does not.
+        let has_others = claims.shares.files.or(claims.shares.requests).is_some();
+        if claims.is_unshared_upper_pin() || claims.is_upper_pin() && has_others {
+            return None;
+        }
         claims.unpin();
         Some(FormerClaim {
             label: PinRequest::own(&claims.record),

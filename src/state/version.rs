@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 38;
+pub const SPOKEN: u16 = 39;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -160,9 +160,12 @@ pub const PRUNED_MARKS: u16 = 37;
 /// From this version on, a new claim on the CID of a private folder that has been pruned or split gets a private mark.
 pub const REPINNED_MARKS: u16 = 38;
 
+/// From this version on, the pin of an upper cluster is [a claim of its own](super::upper_pins).
+pub const UPPER_PINS: u16 = 39;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 38] = [
+const RELEASES: [((u64, u64), u16); 39] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -201,6 +204,7 @@ const RELEASES: [((u64, u64), u16); 38] = [
     ((0, 43), CHANGED_FOLDERS),
     ((0, 44), PRUNED_MARKS),
     ((0, 45), REPINNED_MARKS),
+    ((0, 46), UPPER_PINS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -289,6 +293,9 @@ impl CommandFamily for RaiseVersion {
         if (CLAIM_CHECKS..HIDDEN_GARBAGE).contains(&from) && to >= HIDDEN_GARBAGE {
             super::tree::ask_for_review(txn)?;
         }
+        if from < UPPER_PINS && to >= UPPER_PINS {
+            super::upper_pins::begin(txn)?;
+        }
         Ok((Outcome::Done, Vec::new()))
     }
 }
@@ -375,8 +382,9 @@ mod tests {
             ("0.43.0", 36),
             ("0.44.0", 37),
             ("0.45.0", 38),
-            ("0.99.0+git", 38),
-            ("7.0.0", 38),
+            ("0.46.0", 39),
+            ("0.99.0+git", 39),
+            ("7.0.0", 39),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -146,7 +146,7 @@ impl Tracker {
             changed.extend(recorded.refused.keys().map(Cid::to_bytes));
             stream::iter(changed).map(Ok).boxed()
         } else {
-            let rows = self.rows(StatusFilter::parse("pin_queued,pinning,pin_error")?).pages(PAGE);
+            let rows = self.rows(StatusFilter::waiting()).pages(PAGE);
             rows.map_ok(|page| stream::iter(page).map(|row| Ok::<_, Error>(row.key))).try_flatten().boxed()
         };
         let attempts = keys.map_ok(|key| self.record_below(key)).try_buffer_unordered(PINS_AT_ONCE);

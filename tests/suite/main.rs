@@ -201,6 +201,7 @@ mod public {
     pub mod restoring;
     mod saved_marks;
     mod saved_settings;
+    mod upper_pins;
     mod withheld_lines;
 }
 

@@ -61,16 +61,26 @@ impl Proxy {
         for (cid, options) in cids.iter().zip(&options) {
             files.check_pinning(*cid, options).await?;
         }
-        if direct {
+        let is_upper_claim = self.makes_upper_claims(call).await?;
+        if direct && !is_upper_claim {
             self.none_recursive(view, &cids).await?;
         }
-        if call.is_upper_peer {
-            self.cluster.local().catch_up().await?;
+        if call.is_upper_peer && !is_upper_claim {
             for (cid, wanted) in cids.iter().zip(&options) {
-                files.add_upper_claim(*cid, wanted.clone()).await?;
+                files.add_upper_plain_pin(*cid, wanted.clone()).await?;
             }
         }
         if !progress && !self.only_held_pins {
+            if is_upper_claim {
+                together(
+                    cids.iter()
+                        .zip(&options)
+                        .map(|(cid, wanted)| files.add_upper_claim(*cid, wanted))
+                        .collect(),
+                )
+                .await?;
+                return responses::answer(&pins(&cids));
+            }
             let pin = |(cid, wanted): (&Cid, PinOptions)| {
                 let (cid, options) = (*cid, view.options_of(cid, wanted));
                 async move { view.pin(cid, options?).await }
@@ -86,7 +96,11 @@ impl Proxy {
         }
         let mut followed = Vec::new();
         for (cid, wanted) in cids.iter().zip(options) {
-            followed.push(view.pin_and_follow(*cid, wanted).await?);
+            followed.push(if is_upper_claim {
+                view.follow(*cid, files.add_upper_claim(*cid, &wanted).await?).await?
+            } else {
+                view.pin_and_follow(*cid, wanted).await?
+            });
         }
         if !progress {
             stream::select_all(followed).try_for_each(|_| std::future::ready(Ok(()))).await?;
@@ -99,7 +113,8 @@ impl Proxy {
         let paths = pin_paths(call)?;
         let recursive = call.query.flag("recursive", true)?;
         let cids = self.resolved(&paths).await?;
-        if !recursive {
+        // A direct upper pin is recursive here if other claims have needed that.
+        if !recursive && !self.makes_upper_claims(call).await? {
             let view = self.files(call).pins()?;
             self.cluster.local().catch_up().await?;
             for cid in &cids {
@@ -142,8 +157,17 @@ impl Proxy {
             (self.cluster.network().resolve(&from).await?, self.cluster.network().resolve(&to).await?);
         let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
         let view = self.files(call).pins()?;
+        if self.makes_upper_claims(call).await? {
+            let files = self.files(call);
+            files.check_cid(&from)?;
+            let followed = view.follow(to, files.add_upper_claim(to, &options).await?).await?;
+            followed.try_for_each(|_| std::future::ready(Ok(()))).await?;
+            if unpin && from != to {
+                files.end_upper_claim(from).await?;
+            }
+            return responses::answer(&pins(&[from, to]));
+        }
         if call.is_upper_peer {
-            self.cluster.local().catch_up().await?;
             // An update copies the name and the mark. After this refusal, an upper peer pins in full.
             if view.find(&to)?.is_some()
                 || view.find(&from)?.is_some_and(|pin| pin.mark() == Some(true) || !pin.name.is_empty())
@@ -170,6 +194,14 @@ impl Proxy {
             self.files(call).unpin_for(from, to).await?;
         }
         responses::answer(&pins(&[from, to]))
+    }
+
+    /// Whether a call is about the claims of an upper cluster.
+    async fn makes_upper_claims(&self, call: &ProxyCall) -> Result<bool> {
+        if call.is_upper_peer && !self.files(call).records_upper_claims() {
+            self.cluster.local().catch_up().await?;
+        }
+        Ok(call.is_upper_peer && self.files(call).records_upper_claims())
     }
 
     /// Refuses to turn a recursive pin into a direct one. Clients match on Kubo's message.

@@ -157,8 +157,11 @@ pub struct UnpinOutcome {
     pub files: Vec<String>,
     /// The paths of entries that are in Removed with their content.
     pub removed: Vec<String>,
-    /// Whether the CID is still on the pin list because of files.
+    /// Whether the CID is still on the pin list because of files, or of an upper cluster.
     pub still_kept: bool,
+    /// Whether an upper cluster has pinned it.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub upper_pin: bool,
     /// The ids of the share links that keep it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<String>,

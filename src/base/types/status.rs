@@ -79,6 +79,12 @@ impl StatusFilter {
         StatusFilter(status.bit())
     }
 
+    /// The pins that a holder should have, and does not.
+    pub fn waiting() -> Self {
+        use TrackerStatus::{PinError, PinQueued, Pinning, UnexpectedlyUnpinned};
+        StatusFilter(PinQueued.bit() | Pinning.bit() | PinError.bit() | UnexpectedlyUnpinned.bit())
+    }
+
     /// Parses a comma list of names, with the composites `error` and `queued`. Unknown names are ignored
     /// unless none is valid (as in ipfs-cluster); `undefined` alone is not a filter. Empty is all.
     ///

@@ -45,8 +45,7 @@ impl BackupService {
         let mut report = FinishReport::default();
         while let Some(InterimPin { cid, made, is_handed_over, successor }) = interim.try_next().await? {
             let made = if successor.is_some() { made } else { interim_time(made).secs };
-            if !self.local.find(&cid.0)?.is_some_and(|pin| !pin.only_requested && pin.timestamp.secs == made)
-            {
+            if !self.local.find(&cid.0)?.is_some_and(|pin| pin.has_own_pin() && pin.timestamp.secs == made) {
                 continue;
             }
             if let Some(StoredCid(successor)) = successor {

@@ -138,7 +138,7 @@ impl BackupService {
                 Err(error) if error.kind() == Kind::Forbidden => return Ok(PinFinding::default()),
                 checked => checked?,
             }
-            let lasts = !pin.only_requested
+            let lasts = pin.has_own_pin()
                 && pin.expire_at.is_zero()
                 && !pin.metadata.contains_key(FOLLOW_KEY)
                 && (is_direct || pin.own_mode() == PinMode::Recursive);

@@ -10,10 +10,12 @@
 use super::MembershipService;
 use async_trait::async_trait;
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::monitor::PING;
+use pinfold_state::upper_pins::{self, UpperPinChange};
 use pinfold_state::{version, Command, Member, RaiseVersion};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +68,15 @@ impl MembershipService {
         Ok(())
     }
 
+    /// Notes when the cluster has begun to record upper pins. The command that raises the version has no time.
+    async fn date_upper_pins(&self) -> Result<()> {
+        if self.local.leads() && upper_pins::needs_date(&self.local.tree())? {
+            let since = UpperPinChange::Since(Timestamp::now().secs);
+            self.local.consensus.propose(Command::UpperPin(since)).await?;
+        }
+        Ok(())
+    }
+
     /// The highest version that every member speaks; `None` while one of them has no live ping.
     fn spoken_by_all(&self) -> Option<u16> {
         let readings = &self.metrics.readings;
@@ -110,9 +121,10 @@ impl Worker for VersionNegotiator {
 
     async fn work(&mut self) -> Result<()> {
         let raised = self.0.raise_version().await.context("the cluster version has not been raised yet");
+        let dated = self.0.date_upper_pins().await.context("upper pins cannot be told from others yet");
         let keyed =
             self.0.need_membership_key().await.context("the members have no key to recognise each other yet");
         let told = self.0.record_own_version().await.context("our version is not replicated yet");
-        raised.and(keyed).and(told).inspect_err(|error| log::debug!(target: "cluster", "{error}"))
+        raised.and(dated).and(keyed).and(told).inspect_err(|error| log::debug!(target: "cluster", "{error}"))
     }
 }

@@ -48,7 +48,7 @@ impl MirrorService {
     #[boxed]
     pub(super) async fn lost_pins(&self, id: EntryId, mirror: &Mirror) -> Result<HashSet<Cid>> {
         let (tree, mut failed, mut queued) = (self.local.tree(), Vec::new(), Vec::new());
-        let filter = StatusFilter::parse("pin_error,pinning,pin_queued,unexpectedly_unpinned")?;
+        let filter = StatusFilter::waiting();
         let mut statuses = match self.few_without_copy().await? {
             Some(few) => {
                 stream::iter(few).then(|cid| async move { self.pins.status(&cid, false).await }).boxed()

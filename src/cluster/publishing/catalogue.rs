@@ -98,7 +98,9 @@ impl Worker for Reviewer {
 }
 
 fn is_private(pin: &Pin, tree: &Tree) -> bool {
-    pin.mark() == Some(false) || direct_pins::is_withheld(tree, &pin.cid) != Ok(false)
+    pin.mark() == Some(false)
+        || pin.is_unshared_upper_pin() && tree.needs(&pin.cid) != Ok(true)
+        || direct_pins::is_withheld(tree, &pin.cid) != Ok(false)
 }
 
 impl CatalogueUpdater {
@@ -121,7 +123,7 @@ impl CatalogueUpdater {
             }
             Event::Replaced => true,
             Event::Moved(pin) => is_private(pin, &self.service.local.tree()),
-            other => other.pin().is_some_and(|pin| pin.mark() == Some(false)),
+            other => other.pin().is_some_and(|pin| pin.mark() == Some(false) || pin.is_unshared_upper_pin()),
         };
         if may_be_private {
             let mut alarms = self.alarms.lock();

@@ -61,7 +61,7 @@ impl TreeMerge {
             if tree.restore_claim(&cid)?.is_some_and(|claim| Some(claim.restore) == self.rules.import) {
                 released += u64::from(record.as_ref().map_or(Ok(false), |pin| tree.is_only_restored(pin))?);
             }
-            if pin.was_plain && record.is_some_and(|record| !record.only_requested) {
+            if pin.was_plain && record.is_some_and(|record| record.has_own_pin()) {
                 if tree.needs(&cid)? {
                     ops.extend(
                         tree.speaks(version::RESTORED_DELETIONS)?.then_some(Op::DeletedFiles(StoredCid(cid))),

@@ -58,7 +58,8 @@ impl Files {
     fn those_to_mark(&self, pins: Vec<Cid>) -> Result<Vec<Cid>> {
         let (tree, mirroring, mut marked) = (&self.tree, self.tree.mirroring()?, Vec::new());
         // A plain pin would get the mark, and keep it when the files have gone.
-        let is_unmarked = |pin: Pin| pin.only_requested && pin.mark().is_none();
+        let is_unmarked =
+            |pin: Pin| (pin.only_requested || pin.is_unshared_upper_pin()) && pin.mark().is_none();
         for cid in pins {
             let is_shareable = |path: NodePath| publicity::is_whole_and_common(&path, &cid, tree, &mirroring);
             if self.service.local.find(&cid)?.is_some_and(is_unmarked) && tree.any_user(&cid, is_shareable)? {

@@ -46,7 +46,8 @@ use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::transfer::interim_time;
 use pinfold_state::tree::{live_mark, RestoreClaim, RestoreId, RestoreLookup as _};
-use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinRequest, PinType};
+use pinfold_state::upper_pins::UpperClaim;
+use pinfold_state::{transfer, ClaimShare, Command, Pin, PinChange, PinMode, PinRequest, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -467,6 +468,21 @@ impl FileService {
             if is_withheld {
                 pin.set_mark(Some(false));
             }
+            // The line of an upper pin changes no other claim, and so takes nothing from the existing pin.
+            let existing = match existing {
+                Some(old) if pin.upper_pin().is_some() => {
+                    let record = self.local.find(&cid)?;
+                    if record.is_some_and(|record| record.upper_claim().is_some()) {
+                        checked.summary.unchanged += 1;
+                    } else {
+                        ClaimShare { copies: old.factors(), public: pin.private_mark() }.describe(&mut pin);
+                        pin.allocations = old.allocations;
+                        checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
+                    }
+                    continue;
+                }
+                existing => existing,
+            };
             let listed = match &existing {
                 Some(old) if importer.is_for_added_entries((entry, &pin), old)? => Some(old),
                 _ => None,
@@ -580,6 +596,12 @@ impl FileService {
         let has_expiry = !pin.only_requested && !pin.expire_at.is_zero();
         if has_expiry && !pin.requests.is_empty() && self.must_keep_requests(&pin)? {
             overrides::stand_for_requests(&mut pin, options);
+        }
+        // The pin also stands for the line's other claims, so it has to outlast an upper one.
+        if json.only_requested {
+            pin.set_upper_claim(None);
+        } else if !pin.requests.is_empty() {
+            pin.set_upper_claim(pin.upper_claim().map(|claim| UpperClaim { is_plain_pin: false, ..claim }));
         }
         // An imported pin is a plain pin. Pinning-service requests are not imported.
         (pin.requests, pin.only_requested) = (Vec::new(), false);

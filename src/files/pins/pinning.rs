@@ -173,7 +173,7 @@ impl Files {
         options: &PinOptions,
         uploaded_to: Option<&[PeerId]>,
     ) -> Result<Option<Pin>> {
-        let Some(record) = self.service.local.find(&cid)?.filter(|record| record.only_requested) else {
+        let Some(record) = self.service.local.find(&cid)?.filter(|record| !record.has_own_pin()) else {
             return Ok(None);
         };
         let mut entries = self.added(cid).await?;

@@ -25,7 +25,7 @@ impl Files {
         if self.redirect_replaced(old, successor).await? {
             return Ok(());
         }
-        let was_plain = self.service.local.find(&old)?.is_some_and(|pin| !pin.only_requested);
+        let was_plain = self.service.local.find(&old)?.is_some_and(|pin| pin.has_own_pin());
         if !was_plain && self.service.local.find(&successor)?.is_some_and(|pin| succeeds_plain_pin(&pin, old))
         {
             return Ok(());
@@ -67,7 +67,7 @@ impl Files {
     /// An update that is repeated or corrected is about the claim that the first one has replaced, and must
     /// not end the next. Returns whether this is such an update.
     async fn redirect_replaced(&self, old: Cid, successor: Cid) -> Result<bool> {
-        let Some(pin) = self.service.local.find(&old)?.filter(|pin| pin.only_requested) else {
+        let Some(pin) = self.service.local.find(&old)?.filter(|pin| !pin.has_own_pin()) else {
             return Ok(false);
         };
         for entry in pin.replacements().filter_map(|claim| claim.entry) {
@@ -105,11 +105,9 @@ impl Files {
     pub(crate) async fn unpublish_replaced(&self, old: Cid) -> Result<()> {
         let is_public =
             |request: &PinRequest| request.successor().is_none() && mark_in(&request.metadata) == Some(true);
-        let pin = self
-            .service
-            .local
-            .find(&old)?
-            .filter(|pin| pin.only_requested && !pin.requests.iter().any(is_public));
+        let pin = self.service.local.find(&old)?.filter(|pin| {
+            (pin.only_requested || pin.is_unshared_upper_pin()) && !pin.requests.iter().any(is_public)
+        });
         if pin.is_none()
             || self.tree.any_added(&old, |path, added| {
                 Ok(path.area() == ROOT && mark_in(&added.metadata) == Some(true))
@@ -122,7 +120,7 @@ impl Files {
 
     /// Refuses to end the claims of a CID that the viewer may not see, or a hidden claim that they may not
     /// change.
-    pub(super) async fn check_ending(&self, cid: Cid) -> Result<()> {
+    pub(crate) async fn check_ending(&self, cid: Cid) -> Result<()> {
         self.check_cid(&cid)?;
         if self.service.local.find(&cid)?.is_some_and(|pin| pin.replacements().any(|claim| claim.is_hidden)) {
             self.check_pin(cid).await?;

@@ -196,10 +196,11 @@ impl Files {
             && publicity::is_shared_with_all(pin, &self.tree)?)
     }
 
-    fn judge(&self, pin: Pin) -> Result<Option<PinRequirement>> {
+    fn judge(&self, mut pin: Pin) -> Result<Option<PinRequirement>> {
         let Some(files) = ClaimShares::of(&self.tree, &pin)?.files else { return Ok(None) };
         let users = self.users_of(pin.cid)?;
-        let is_own = pin.is_only_filed();
+        // Beside such an upper pin, only pruning lets the rest of a folder stay public when a file is removed.
+        let is_own = pin.is_only_filed() || pin.requests.is_empty() && pin.is_unshared_upper_pin();
         let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > crate::now();
         // Such a folder has the CID of all its files, even if none of them has come back.
         let may_be_half_restored = users.has_folder && deleted_files::may_be_missing(&self.tree, &pin.cid)?;
@@ -265,6 +266,8 @@ impl Files {
             users.for_removed.map(|had| if had.highest(files.copies) == had { files.copies } else { had });
         let factors = kept.map_or(factors, |kept| kept.highest(factors));
         let factors = (factors != files.copies).then_some(factors);
+        // The pins that replace it are made from it.
+        pin.set_upper_claim(None);
         Ok((is_mixed || separation.is_some() || is_outdated || factors.is_some()).then(|| PinRequirement {
             pin: Box::new(pin),
             factors,

@@ -23,16 +23,28 @@ const MAX_NAMED: usize = 100;
 impl Files {
     /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the
     /// entries of that name. Returns the pin as it was and, if it has files, what became of them.
+    ///
+    /// It ends the claim of an upper cluster only if there is none of those.
     #[boxed]
     pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<UnpinOutcome>)> {
-        let ended = self.end_pin_and_requests(cid).await?;
+        let ended = match self.service.local.find(&cid)?.filter(|record| record.upper_pin().is_some()) {
+            Some(record) if record.requests.is_empty() && !self.added(cid).await?.is_empty() => {
+                self.principal.check_admin("unpin")?;
+                self.check_ending(cid).await.map(|()| None)?
+            }
+            _ => self.end_pin_and_requests(cid).await?,
+        };
         // The answer may have come from the leader, but this peer has applied the unpin.
-        let Some(record) = self.service.local.find(&cid)?.filter(Pin::is_only_filed) else {
+        let is_left = |record: &Pin| !record.has_own_pin() && record.requests.is_empty();
+        let Some(record) = self.service.local.find(&cid)?.filter(is_left) else {
             return ended.map_or_else(|| self.unpin_replaced(cid), |ended| Ok((ended, None)));
         };
-        let pin = ended.as_ref().is_some_and(|ended| !ended.only_requested);
+        let has_upper_pin = record.upper_pin().is_some();
+        let pin =
+            ended.as_ref().is_some_and(|old| old.has_own_pin() || !old.only_requested && !has_upper_pin);
         let mut outcome = UnpinOutcome {
             pin,
+            upper_pin: has_upper_pin,
             requests: ended.as_ref().map_or(0, |old| old.requests.len()),
             ..UnpinOutcome::default()
         };
@@ -58,7 +70,8 @@ impl Files {
         let ended = self.end_pin_and_requests(cid).await?;
         let ended =
             ended.ok_or_else(|| Error::not_found(format!("{cid} has no pin of its own, and no request")))?;
-        let outcome = self.service.local.find(&cid)?.map(|_| UnpinOutcome {
+        let outcome = self.service.local.find(&cid)?.map(|left| UnpinOutcome {
+            upper_pin: left.upper_pin().is_some(),
             pin: !ended.only_requested,
             requests: ended.requests.len(),
             still_kept: true,
@@ -67,7 +80,7 @@ impl Files {
         Ok((ended, outcome))
     }
 
-    pub(super) async fn end_pin_and_requests(&self, cid: Cid) -> Result<Option<Pin>> {
+    pub(crate) async fn end_pin_and_requests(&self, cid: Cid) -> Result<Option<Pin>> {
         self.principal.check_admin("unpin")?;
         self.service.local.check_writable()?;
         self.check_ending(cid).await?;

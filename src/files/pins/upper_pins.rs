@@ -1,101 +1,101 @@
-//! What the pin of an upper cluster is in this cluster: a plain pin that only an unpin ends.
+//! Makes and ends [the claims of an upper cluster](pinfold_state::upper_pins).
 //!
-//! Any other claim can end without that, and the upper cluster may have no other copy. Nobody here has asked for this plain
-//! pin, so it must not show anything that the other claims withhold.
+//! Nobody here has asked for such a claim, so it must not show anything that the other claims withhold.
 
+use crate::compat::upper_pins as compat;
 use crate::Files;
 use cid::Cid;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
-use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::options::PinOptions;
-use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_peer::pins::NOT_PINNED;
+use pinfold_peer::principal::Principal;
 use pinfold_state::tree::publicity::is_shared_with_all;
-use pinfold_state::tree::{split_folders, Lookup as _, Viewer};
-use pinfold_state::{Pin, RequestId};
-
-/// Whether the leader or a restore may end a plain pin for the sake of another.
-fn is_temporary(pin: &Pin) -> bool {
-    [FOLLOW_KEY, PART_OF_KEY, PROVISIONAL_KEY].iter().any(|key| pin.metadata.contains_key(*key))
-}
-
-fn private(mut options: PinOptions) -> PinOptions {
-    options.metadata.insert(PUBLIC_KEY.to_owned(), false.to_string());
-    options
-}
+use pinfold_state::tree::{split_folders, Lookup as _, StoredCid, Viewer};
+use pinfold_state::upper_pins::{has_upper_claim, UpperPinChange, UpperScope};
+use pinfold_state::{version, Command, Pin, PinMode};
 
 impl Files {
-    pub fn suits_upper_cluster(pin: &Pin) -> bool {
-        !pin.only_requested && pin.expire_at.is_zero() && !is_temporary(pin)
+    /// Whether the cluster can tell the claims of an upper cluster from its own.
+    pub fn records_upper_claims(&self) -> bool {
+        self.service.local.cluster_version() >= version::UPPER_PINS
     }
 
-    /// Makes the pin of an upper cluster for a CID that has only other claims, or has had them. Otherwise it does nothing.
-    ///
-    /// # Errors
-    /// [`pinfold_base::Kind::Conflict`] if that would open private content, or change what somebody's plain pin is for.
-    #[boxed]
-    pub async fn add_upper_claim(&self, cid: Cid, mut wanted: PinOptions) -> Result<()> {
-        let view = self.pins()?;
-        let pin = view.find(&cid)?;
-        // The CID that a folder was added with also covers the files that have left it.
-        let is_former_folder = || {
-            Ok::<_, Error>(
-                self.tree.bundle(&cid)?.pin.0 != cid || !split_folders(&self.tree, &cid)?.is_empty(),
-            )
-        };
-        let pin = match pin {
-            None if is_former_folder()? => return view.pin(cid, private(wanted)).await.map(drop),
-            Some(pin) if !Files::suits_upper_cluster(&pin) => pin,
-            _ => return Ok(()),
-        };
-        if pin.only_requested {
-            let files = self.clone();
-            if runtime::unblock(move || files.needs_private_mark(&pin)).await? {
-                wanted = private(wanted);
-            }
+    pub fn has_upper_claim(&self, pin: &Pin) -> Result<bool> {
+        if self.records_upper_claims() {
+            has_upper_claim(&self.tree, pin)
         } else {
-            wanted = PinOptions { expire_at: None, ..view.options_of(&cid, wanted)? };
-            if is_temporary(&pin) || wanted.is_public() {
-                return Err(Error::conflict(format!(
-                    "the lower cluster has a pin of {cid} that follows a name, belongs to an unfinished upload or restore, \
-                     or is public until it expires: replace it there by an ordinary pin, or wait until it has ended"
-                )));
+            Ok(compat::suits_upper_cluster(pin))
+        }
+    }
+
+    /// Makes the claim of an upper cluster, unless it exists. Of `wanted`, only the mode and the source of an update count.
+    /// Returns whether it has made one.
+    #[boxed]
+    pub async fn add_upper_claim(&self, cid: Cid, wanted: &PinOptions) -> Result<bool> {
+        let (local, pins) = (&self.service.local, &self.service.pins);
+        local.check_writable()?;
+        local.catch_up().await?;
+        let mut options = PinOptions { mode: wanted.mode, ..PinOptions::default() };
+        self.check_pinning(cid, &options).await?;
+        let record = local.find(&cid)?;
+        if let Some(record) = &record {
+            let is_deep_enough = record.mode == PinMode::Recursive || wanted.mode == PinMode::Direct;
+            if is_deep_enough && self.has_upper_claim(record)? {
+                return Ok(false);
             }
+            // A CID has one record, with one mode.
+            options.mode = if is_deep_enough { record.mode } else { wanted.mode };
         }
-        view.pin(cid, wanted).await.map(drop)
+        let mut pin = match (wanted.pin_update, &record) {
+            (Some(source), None) => pins.updated(cid, source, &options).await?,
+            (_, Some(own)) if own.has_own_pin() => {
+                Pin { mode: options.mode, requests: Vec::new(), ..own.clone() }
+            }
+            _ => pins.placed(pins.described(cid, &options)?, record.as_ref(), &[]).await?,
+        };
+        pin.make_upper_pin(self.upper_scope(cid, record).await?);
+        pins.commit(pin).await.map(|_| true)
     }
 
-    /// Blocks.
-    fn needs_private_mark(&self, pin: &Pin) -> Result<bool> {
-        let (tree, cid) = (&self.tree, &pin.cid);
-        // Without an added entry, the CID is not pinned here, and pinning it is like any call of an admin.
-        let is_pinned = self.is_pinned(pin);
-        if is_pinned && !tree.shows(pin, &Viewer::Other)? {
-            return Err(Error::conflict(format!(
-                "the lower cluster has {cid} in a restricted folder, and a pin would show it to all its users: if they \
-                 may read it, run `ipfs pin add {cid}` through that cluster's proxy"
-            )));
+    async fn upper_scope(&self, cid: Cid, record: Option<Pin>) -> Result<UpperScope> {
+        // An upper peer on another machine must be able to read what it has pinned, and could read that already.
+        let can_hide = self.principal.viewer == Viewer::Board;
+        match self.service.view(Principal::admin(Viewer::Other)).check_content(cid).await {
+            Err(error) if error.kind() == Kind::Forbidden && can_hide => return Ok(UpperScope::Hidden),
+            Err(error) if error.kind() == Kind::Forbidden => return Ok(UpperScope::Unshared),
+            checked => checked?,
         }
-        let may_be_withheld = is_pinned || !tree.keeps_only_common_files(cid)?;
-        Ok(pin.private_mark().is_some() || may_be_withheld && !is_shared_with_all(pin, tree)?)
+        let files = self.clone();
+        runtime::unblock(move || {
+            let tree = &files.tree;
+            // The CID that a folder was added with also covers the files that have left it.
+            let is_former_folder = tree.bundle(&cid)?.pin.0 != cid || !split_folders(tree, &cid)?.is_empty();
+            let has_files = tree.needs(&cid)?;
+            if can_hide && has_files && !tree.keeps_only_common_files(&cid)? {
+                return Ok(UpperScope::Hidden);
+            }
+            let is_withheld = match &record {
+                Some(record) => record.mode == PinMode::Recursive && !is_shared_with_all(record, tree)?,
+                None => files.is_only_removed(&cid)?,
+            };
+            let is_open = !(has_files || is_former_folder || is_withheld);
+            Ok(if is_open { UpperScope::Open } else { UpperScope::Unshared })
+        })
+        .await
     }
 
-    /// Ends the pin of an upper cluster, but no other claim.
+    /// Ends the claim of an upper cluster, and no other.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::NotFound`] without such a pin.
+    /// [`Kind::NotFound`] without such a claim.
     #[boxed]
     pub async fn end_upper_claim(&self, cid: Cid) -> Result<()> {
         self.principal.check_admin("unpin")?;
         self.service.local.catch_up().await?;
-        let not_pinned = || Error::not_found(NOT_PINNED);
-        let pin = self.service.local.find(&cid)?.filter(Files::suits_upper_cluster).ok_or_else(not_pinned)?;
-        if pin.requests.is_empty() {
-            return self.end_pin_and_requests(cid).await?.map(drop).ok_or_else(not_pinned);
+        if !self.records_upper_claims() {
+            return self.end_upper_plain_pin(cid).await;
         }
-        self.check_ending(cid).await?;
-        self.service.pins.end_request(RequestId { cid, id: 0 }).await
+        self.check_cid(&cid)?;
+        self.service.pins.end_claim(Command::UpperPin(UpperPinChange::End(StoredCid(cid)))).await
     }
 }

@@ -292,7 +292,12 @@ impl Files {
             .collect::<Result<_>>()?;
         let is_shown =
             |pin: &Pin| self.shows(pin) || sees_restored && self.tree.is_only_restored(pin) == Ok(true);
-        Ok(!pins.is_empty() && !pins.iter().any(is_shown))
+        if pins.is_empty() || pins.iter().any(is_shown) {
+            return Ok(false);
+        }
+        // An upper pin of a file inside an uploaded folder takes nothing from that file's readers.
+        let is_upper = pins.iter().all(|pin| pin.upper_pin().is_some());
+        Ok(!(is_upper && self.sees_bundled(cid)? == Some(true)))
     }
 
     /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing

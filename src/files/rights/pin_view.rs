@@ -295,6 +295,13 @@ impl PinView {
         self.changing()?.pin_and_follow(cid, options).await
     }
 
+    /// Streams the progress of a CID that is pinned. Unless it `is_new`, a failed pin is retried.
+    #[boxed]
+    pub async fn follow(&self, cid: Cid, is_new: bool) -> Result<BoxStream<'static, Result<u64>>> {
+        self.0.check_cid(&cid)?;
+        self.changing()?.follow(cid, is_new).await
+    }
+
     /// Pins content that the caller has stored in this board's node. Permissions are still checked, because
     /// an archive can name a root without containing its blocks. `uploaded` says whether the caller has sent
     /// the whole DAG, or only its root.

@@ -172,19 +172,28 @@ impl Files {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
-        let mut is_hidden = !self.is_restoring && self.tree.is_hidden_by_restore(cid)?;
+        let is_restored = !self.is_restoring && self.tree.is_hidden_by_restore(cid)?;
+        let sees = self.sees_bundled(cid)?;
+        if sees == Some(true) {
+            return Ok(false);
+        }
+        // After the entries, since a purge turns them into hidden garbage.
+        let is_hidden = is_restored || sees.is_some() || self.is_hidden_garbage(cid)?;
+        Ok(is_hidden && !self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)))
+    }
+
+    /// Whether the viewer may see one of the [`BundledFiles`] with this content; `None` if there are none. Blocks.
+    pub(super) fn sees_bundled(&self, cid: &Cid) -> Result<Option<bool>> {
+        let mut sees = None;
         for id in self.bundled_with(cid)? {
             let Some(path) = self.tree.path_to(id)?.filter(|path| has_content(&path.node, cid)) else {
                 continue;
             };
-            if self.principal.sees(self.tree.access(&path)?.as_ref()) {
-                return Ok(false);
+            if *sees.insert(self.principal.sees(self.tree.access(&path)?.as_ref())) {
+                break;
             }
-            is_hidden = true;
         }
-        // After the entries, since a purge turns them into hidden garbage.
-        is_hidden = is_hidden || self.is_hidden_garbage(cid)?;
-        Ok(is_hidden && !self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)))
+        Ok(sees)
     }
 
     /// False if everybody may see every file. Blocks.

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 /// Tells a pinfold proxy that the request comes from a cluster above it (see `docs/guides/composite.md`).
 /// Kubo ignores this header.
 pub const COMPOSITE: &str = "x-pinfold-composite";
-/// Connections to the daemon at the same time; further calls wait in line.
+/// Connections to the daemon at the same time for ordinary calls, and as many for reads that may wait; further calls wait in line.
 pub const MAX_CONNECTIONS: usize = 64;
 /// Idle connections that are kept for the next call: more than the pins that run at once by default.
 pub const MAX_IDLE: usize = 16;

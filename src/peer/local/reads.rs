@@ -97,6 +97,9 @@ impl LocalPeer {
     pub fn find_plain(&self, cid: &Cid) -> Result<Option<Pin>> {
         let Some(mut pin) = self.find(cid)? else { return Ok(None) };
         pin.mode = pin.own_mode();
+        // The claim of an upper cluster is no pin to keep or to copy.
+        pin.only_requested = !pin.has_own_pin();
+        pin.set_upper_claim(None);
         let own = ClaimShares::of(&self.tree(), &pin)?.pin;
         own.unwrap_or(ClaimShare { copies: pin.factors(), public: None }).describe(&mut pin);
         if own.is_none() {

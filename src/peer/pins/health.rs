@@ -192,24 +192,30 @@ impl PinService {
             existing = self.local.find(&cid)?;
         }
         let same = existing.as_ref().filter(|p| {
-            !p.only_requested
+            p.has_own_pin()
                 && p.own_mode() == options.mode
                 && (options.name.is_empty() || options.name == p.name)
         });
+        if same.is_some() {
+            self.confirm_depth(cid, &options).await?;
+            return self.follow(cid, false).await;
+        }
         let mut before = Vec::new();
         if let Some(pin) = &existing {
             before = self.parts(pin).await;
         }
-        match same {
-            Some(pin) => {
-                if let PinHealth::Failed(_) = judge_parts(pin, &before, &[]) {
-                    self.recover(&cid, false).await?;
-                }
-                self.confirm_depth(cid, &options).await?;
-            }
-            None => {
-                let options = self.options_of(&cid, options)?;
-                self.pin(cid, options).await?;
+        self.pin(cid, self.options_of(&cid, options)?).await?;
+        Ok(self.watch_pin(cid, before))
+    }
+
+    /// Like [`PinService::pin_and_follow`] for a CID that is pinned. Unless it `is_new`, a failed pin is retried.
+    #[boxed]
+    pub async fn follow(self: &Arc<Self>, cid: Cid, is_new: bool) -> Result<BoxStream<'static, Result<u64>>> {
+        let mut before = Vec::new();
+        if let Some(pin) = self.local.find(&cid)?.filter(|_| !is_new) {
+            before = self.parts(&pin).await;
+            if let PinHealth::Failed(_) = judge_parts(&pin, &before, &[]) {
+                self.recover(&cid, false).await?;
             }
         }
         Ok(self.watch_pin(cid, before))

@@ -104,8 +104,13 @@ impl PinService {
     /// Ends a request, and the pin when nobody else wants it.
     #[boxed]
     pub async fn end_request(&self, which: RequestId) -> Result<()> {
+        self.end_claim(Command::Request(RequestChange::End(which))).await
+    }
+
+    /// Commits a command that ends a claim.
+    pub async fn end_claim(&self, command: Command) -> Result<()> {
         self.local.check_writable()?;
-        self.local.consensus.propose(Command::Request(RequestChange::End(which))).await?;
+        self.local.consensus.propose(command).await?;
         self.claim_ended.notify();
         Ok(())
     }

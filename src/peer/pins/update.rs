@@ -65,7 +65,7 @@ impl PinService {
         let inherits_mark = target.is_none() && tree.was_private_folder(&cid)?;
         let mark = if inherits_mark { Some(false) } else { mark };
         let is_repeated =
-            record.only_requested && target.is_some_and(|target| succeeds_plain_pin(&target, source));
+            !record.has_own_pin() && target.is_some_and(|target| succeeds_plain_pin(&target, source));
         if is_repeated && options.name.is_empty() && options.expire_at.is_none() {
             // What is left of the source belongs to other claims.
             if let Some(pin) = self.local.find_plain(&cid)?.filter(|pin| !pin.only_requested) {
@@ -73,7 +73,7 @@ impl PinService {
             }
         }
         let spares_entries =
-            is_repeated || !record.only_requested && tree.any_added(&source, |_, _| Ok(true))?;
+            is_repeated || record.has_own_pin() && tree.any_added(&source, |_, _| Ok(true))?;
         let record = if record.is_only_replaced() { record.without_replacements() } else { record };
         let mut pin = Pin {
             cid,
@@ -86,6 +86,7 @@ impl PinService {
             ..record
         };
         pin.drop_replacement_keys();
+        pin.set_upper_claim(None);
         // The leader or a restore would end a pin with these keys for the sake of another.
         let is_passed_on = |key: &str| {
             ![FOLLOW_KEY, PART_OF_KEY, PROVISIONAL_KEY, SUCCEEDS_KEY].contains(&key)

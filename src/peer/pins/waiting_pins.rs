@@ -105,7 +105,7 @@ impl PinService {
     /// Has the IPFS daemon pin every pending or failed pin whose content it already has in full. These may be
     /// the only copies, and may be far back in the queue.
     pub(super) async fn pin_what_is_here(&self, pass: Pass, failures: &mut PinFailures) -> Result<()> {
-        let filter = StatusFilter::parse("pin_queued,pinning,pin_error,unexpectedly_unpinned")?;
+        let filter = StatusFilter::waiting();
         let mut pages = self.local.tracker().rows(filter).pages(PAGE);
         while let Some(page) = pages.try_next().await? {
             let cids = page.iter().filter_map(|row| Cid::try_from(row.key.as_slice()).ok());

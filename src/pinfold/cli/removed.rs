@@ -32,7 +32,9 @@ pub(super) fn unpinned(outcome: &UnpinOutcome) -> String {
         let end = here(format!("`pinfold share rm {}` ends that", shown(link)));
         lines += &format!("the content stays, because the share link {} keeps it; {end}\n", shown(link));
     }
-    if outcome.still_kept && outcome.removed.is_empty() && !outcome.only_links {
+    if outcome.upper_pin {
+        lines += "the content stays, because an upper cluster has pinned it; unpin it there\n";
+    } else if outcome.still_kept && outcome.removed.is_empty() && !outcome.only_links {
         lines += &here("the content stays, because files need it; `pinfold rm` removes files\n");
     }
     lines

@@ -54,7 +54,7 @@ pub(super) const SEARCHED_USERS: usize = 32;
 pub fn inherits_mark(state: &impl Lookup, known: Option<&Pin>) -> Result<bool, Error> {
     let Some(pin) = known else { return Ok(true) };
     let spares_other_claims = !state.speaks(version::SPLIT_MARKS)?;
-    if spares_other_claims && pin.has_open_claim() {
+    if spares_other_claims && (!pin.only_requested || pin.has_open_request()) {
         return Ok(false);
     }
     let areas: &[EntryId] = if spares_other_claims { &[ROOT, LINKED] } else { &[ROOT] };

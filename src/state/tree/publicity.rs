@@ -92,7 +92,9 @@ pub fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
         Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref())
             || is_private_preview(pin, &node_path, tree)?)
     })? || tree.is_hidden_by_restore(&pin.cid)?;
-    if !has_private && pin.has_open_claim_in(tree)? && !direct_pins::depends_on_files(tree, &pin.cid)? {
+    let has_shared_pin = !pin.only_requested && !pin.is_unshared_upper_pin();
+    let has_shared_claim = has_shared_pin || pin.has_open_request_in(tree)?;
+    if !has_private && has_shared_claim && !direct_pins::depends_on_files(tree, &pin.cid)? {
         return Ok(true);
     }
     let is_shared = if has_private {

@@ -5,6 +5,7 @@ mod hidden_garbage;
 mod pin_readers;
 mod pruned_marks;
 mod unfinished_folders;
+mod upper_pins;
 
 use super::transfer::records_in;
 use super::*;

@@ -10,6 +10,7 @@ use super::{
     EntryTerms, FormerPlace, Lookup, NodePath, Op, Remnant, RestoreLookup as _, Retention, StoredCid, Tree,
     Viewer, LINKED, REMOVED, ROOT,
 };
+use crate::upper_pins::UpperScope;
 use crate::{mark_in, Pin, PinMode, PinReader};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
@@ -273,7 +274,19 @@ fn exported(pin: &Pin) -> ExportedPin {
 
 impl Tree {
     /// An export has no claims of restricted entries, which would come back as plain pins that everybody sees.
+    ///
+    /// It has no hidden upper pin that an entry covers either. Such a pin would hide the CID from the user who restores that
+    /// entry, and the upper cluster makes it again.
     fn without_hidden_claims(&self, mut pin: Pin) -> Result<Pin> {
+        let is_whole =
+            |path: NodePath| Ok([ROOT, REMOVED].contains(&path.area()) && path.has_all_of(&pin.cid));
+        if pin.upper_pin() == Some(UpperScope::Hidden)
+            && pin.requests.is_empty()
+            && self.any_user(&pin.cid, is_whole)?
+        {
+            pin.set_upper_claim(None);
+            pin.only_requested = true;
+        }
         for claim in Vec::from_iter(pin.replacements().filter(|claim| !claim.is_hidden)) {
             if claim.is_hidden_in(self)? {
                 pin.requests.retain(|request| request.id != claim.id.id);
@@ -365,11 +378,11 @@ impl Tree {
             let mut owns = Vec::new();
             let (mut pinned, mut waits) = (Vec::new(), false);
             for cid in entry.pins() {
-                let Some(pin) = pins.get(&cid)?.filter(|pin| pin.only_requested) else { continue };
+                let Some(pin) = pins.get(&cid)?.filter(|pin| !pin.has_own_pin()) else { continue };
                 waits |= tree.waits_hidden(&entry, &pin)?;
                 // Any other replaced claim is exported as a plain pin, which the entry must not take over.
                 let pin = tree.without_hidden_claims(pin)?;
-                if pin.replacements().all(|claim| claim.is_hidden) {
+                if pin.only_requested && pin.replacements().all(|claim| claim.is_hidden) {
                     owns.push(StoredCid(cid));
                     pinned.push(pin.timestamp.secs);
                 }
@@ -436,6 +449,9 @@ impl Tree {
 
     /// Whether only the tree needs this pin, and it is not the current pin of any exported entry.
     fn is_spare(&self, pin: &Pin) -> Result<bool> {
+        if !pin.only_requested {
+            return Ok(false);
+        }
         if pin.name == super::mirrors::WORKING_DATA
             && !self.any_user(&pin.cid, |path| Ok(path.is_promised()))?
         {

@@ -813,47 +813,78 @@ fn an_upper_pin_and_a_file_of_the_lower_cluster_do_not_end_each_other() {
     assert_stored(below, &[deleted]);
     assert_eq!(below.does(&["cat", "unpinned"]).trim(), "unpinned");
 
-    top.does(&["pin", "add", "--no-status", "--mode", "direct", &unpinned]);
-    assert!(wait_says(top, &unpinned, "upper0", "pin_error").contains("pinned recursively"));
-    assert_eq!(below.does(&["cat", "unpinned"]).trim(), "unpinned");
+    top.does(&["pin", "add", "--wait", "--mode", "direct", &unpinned]);
+    let said = String::from_utf8(below.ctl(&["pin", "rm", &unpinned]).stderr).expect("UTF-8");
+    assert!(said.contains("an upper cluster has pinned it"), "{said}");
+    assert_eq!(below.names("/"), [""; 0]);
+    below.does(&["ipfs", "gc"]);
+    assert_stored(below, std::slice::from_ref(&unpinned));
+    top.does(&["pin", "rm", &unpinned]);
+    support::files::becomes(false, || below.pinned_cids().contains(&unpinned));
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn an_upper_pin_does_not_expire_with_a_lower_one_or_prolong_its_public_mark() {
-    let lower = leaf(1, "lower");
-    let upper = above(&[&lower]);
-    let (top, below) = (&upper.peers[0], &lower.peers[0]);
-    let expiry = |cid: &str| below.json("GET", &format!("/allocations/{cid}"))["expire_at"].clone();
-    let (lasting, private, public) = ("bafkqaatine", "bafkqaatinm", "bafkqaatinu");
-    below.does(&["pin", "add", "--wait", lasting]);
-    below.does(&["pin", "add", "--wait", "--expire-in", "1h", private]);
-    below.does(&["pin", "add", "--wait", "--expire-in", "1h", "--public", public]);
-    top.does(&["pin", "add", "--wait", private]);
-    assert_eq!(expiry(private), expiry(lasting));
-    top.does(&["pin", "add", "--no-status", public]);
-    assert!(wait_says(top, public, "upper0", "pin_error").contains("public until it expires"));
-    top.does(&["pin", "rm", public]);
-    support::files::becomes(true, || below.log().contains(&format!("pin/rm?arg={public}")));
-    assert_ne!(expiry(public), expiry(lasting));
-    below.wait_status(public, "pinned", 1);
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn an_upper_pin_shows_nothing_that_the_lower_cluster_withholds() {
+fn the_plain_pins_of_both_levels_do_not_end_or_change_each_other() {
     let lower = leaf(1, "lower");
     let upper = above(&[&lower]);
     let (top, below) = (&upper.peers[0], &lower.peers[0]);
     let record = |cid: &str| below.json("GET", &format!("/allocations/{cid}"));
-    let [common, removed, diary] =
-        ["common", "removed", "diary"].map(|name| below.add_bytes(name, name, &["--wait"]));
-    below.runs("rm removed");
-    top.runs(&format!("pin add --wait {common}; pin add --wait {removed}"));
-    assert_eq!(record(&common)["name"], "");
-    assert_eq!(record(&common)["metadata"]["pinfold.public"], Value::Null);
-    assert_eq!(record(&removed)["metadata"]["pinfold.public"], "false");
+    let (first, later, public) = ("bafkqaatine", "bafkqaatinm", "bafkqaatinu");
+    below.runs(&format!("pin add --wait {first}; pin add --wait --expire-in 1h --public {public}"));
+    let before = [record(first), record(public)];
+    for cid in [first, later, public] {
+        top.does(&["pin", "add", "--wait", cid]);
+    }
+    let again = format!("/api/v0/pin/add?arg={later}&progress=true");
+    support::http::send(below.proxy(), "POST", &again, &[], None).expect("an answer");
+    for cid in [first, later, public] {
+        top.does(&["pin", "rm", cid]);
+        support::files::becomes(false, || record(cid)["metadata"].to_string().contains("upper"));
+    }
+    assert_eq!([record(first), record(public)], before);
+    below.wait_status(later, "pinned", 1);
 
+    top.does(&["pin", "add", "--wait", public]);
+    below.does(&["pin", "rm", public]);
+    assert_eq!(record(public)["expire_at"], record(first)["expire_at"]);
+    assert_eq!(record(public)["metadata"]["pinfold.public"], Value::Null);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_unpin_frees_a_pin_from_before_the_upgrade_but_no_later_pin_of_the_lower_cluster() {
+    let Some(old) = support::older_build("0.22.0") else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut below = Peer::init_by(&old, folder.path().join("lower"), "lower", support::cluster::SECRET);
+    below.start_as(&old, &["daemon"]);
+    let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(&below)]));
+    let (top, earlier, later) = (&upper.peers[0], "bafkqaatine", "bafkqaatinm");
+    top.does(&["pin", "add", "--wait", earlier]);
+    // Pins have their time in whole seconds.
+    let second = || pinfold_base::clock::Timestamp::now().secs;
+    let pinned = second();
+    support::files::becomes(true, || second() > pinned);
+    below.stop();
+    below.start_as(&support::executable::executable(), &["daemon"]);
+    support::files::becomes(true, || below.log().contains("the cluster version is now"));
+    below.wait_rounds("cluster-version", 1);
+    below.does(&["pin", "add", "--wait", later]);
+    top.runs(&format!("sync; recover {earlier}; pin add --wait {later}; pin rm {later}; pin rm {earlier}"));
+    support::files::becomes(vec![later], || below.pinned_cids());
+    support::files::becomes(Value::Null, || {
+        below.json("GET", &format!("/allocations/{later}"))["metadata"].clone()
+    });
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_update_passes_on_no_public_mark() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let record = |cid: &str| below.json("GET", &format!("/allocations/{cid}"));
+    let diary = below.add_bytes("diary", "diary", &["--wait"]);
     let site = "bafkqaatine";
     below.does(&["pin", "add", "--wait", "--public", site]);
     top.does(&["pin", "add", "--wait", site]);
@@ -861,19 +892,12 @@ fn an_upper_pin_shows_nothing_that_the_lower_cluster_withholds() {
         top.does(&["pin", "update", "--wait", site, next]);
         assert_eq!(record(next)["metadata"]["pinfold.public"], Value::Null);
     }
+}
 
-    below.runs("mkdir Ann");
-    let tax = below.add_bytes("tax", "tax", &["--wait", "--into", "Ann"]);
-    below.add_user("ann", &[]);
-    below.runs("access Ann --owner ann");
-    top.does(&["pin", "add", "--no-status", &tax]);
-    assert!(wait_says(top, &tax, "upper0", "pin_error").contains("restricted folder"));
-
-    let local = lower.local("photos", &[("a", "a photo"), ("b", "another photo")]);
-    let photos = below.does(&["add", "-Q", "--wait", &local]);
-    below.runs("cp photos/a Ann");
-    top.does(&["pin", "add", "--wait", &photos]);
-    assert_eq!(record(&photos)["metadata"]["pinfold.public"], Value::Null);
+/// Makes a plain pin whose metadata has no room for the claim of an upper cluster, so that the upper pin is refused.
+fn refuse_upper_pin(below: &Peer, cid: &str, options: &str) {
+    let metadata = String::from_iter((0..1_000).map(|key| format!("&meta-{key}=x")));
+    below.json("POST", &format!("/pins/{cid}?{options}{metadata}"));
 }
 
 #[test]
@@ -882,9 +906,8 @@ fn an_upper_peer_keeps_only_the_pins_that_include_one_that_the_lower_cluster_ref
     let lower = leaf(1, "lower");
     let upper = above(&[&lower]);
     let (top, below) = (&upper.peers[0], &lower.peers[0]);
-    below.add_user("ann", &[]);
-    below.runs("mkdir Ann; access Ann --owner ann");
-    let shared = below.add_bytes("shared", "on both levels", &["--wait", "--into", "Ann"]);
+    let shared = below.add_bytes("shared", "on both levels", &["--no-pin"]);
+    refuse_upper_pin(below, &shared, "");
     let local = upper.local("album", &[("shared", "on both levels")]);
     let (album, other) = (add_above(top, below, &local), top.add_bytes("other", "unrelated", &["--wait"]));
     top.runs(&format!(
@@ -892,7 +915,7 @@ fn an_upper_peer_keeps_only_the_pins_that_include_one_that_the_lower_cluster_ref
     ));
     assert!(wait_says(top, &album, "upper0", "unpin_error").contains("shares blocks"));
     support::files::becomes(false, || below.ctl(&["pin", "ls", &other]).status.success());
-    below.runs("rm Ann/shared; removed --forget Ann/shared; ipfs gc");
+    below.runs(&format!("pin rm {shared}; ipfs gc"));
     top.does(&["recover", &shared]);
     top.wait_status(&shared, "pinned", 1);
     top.does(&["recover", &album]);
@@ -955,17 +978,22 @@ fn a_middle_peer_holds_an_upload_for_a_pin_that_it_has_given_to_another_peer_bef
 }
 
 #[test]
-#[ignore = "slow: CPU time"]
-fn an_upper_pin_of_a_folder_from_which_a_file_was_deleted_below_is_private_there() {
+#[ignore = "slow: waits for timeouts"]
+fn an_upper_unpin_waits_for_a_pin_that_was_unpinned_below_before_the_upper_peer_started() {
     let lower = leaf(1, "lower");
-    let upper = above(&[&lower]);
-    let (top, below) = (&upper.peers[0], &lower.peers[0]);
-    let local = lower.local("album", &[("open", "for all"), ("secret", "deleted")]);
-    let album = below.does(&["add", "-Q", "--wait", &local]);
-    below.runs("rm album/secret; removed --forget album/secret");
-    support::files::becomes(true, || !below.does(&["pin", "ls"]).contains(&album));
-    top.does(&["pin", "add", "--wait", &album]);
-    assert_eq!(below.json("GET", &format!("/allocations/{album}"))["metadata"]["pinfold.public"], "false");
+    let mut upper = above(&[&lower]);
+    let below = &lower.peers[0];
+    let album = add_above(&upper.peers[0], below, &upper.local("album", &[("photo", "in both pins")]));
+    let photo = add_above(&upper.peers[0], below, &file(&upper, "photo", b"in both pins"));
+    upper.peers[0].restart_past_first_comparison();
+    let top = &upper.peers[0];
+    below.does(&["pin", "rm", &photo]);
+    top.ctl(&["sync", &photo]);
+    wait_says(top, &photo, "upper0", "unexpectedly_unpinned");
+    top.does(&["pin", "rm", &album]);
+    support::files::becomes(false, || below.pinned_cids().contains(&album));
+    below.does(&["ipfs", "gc"]);
+    assert_stored(below, &[photo]);
 }
 
 #[test]
@@ -980,7 +1008,7 @@ fn an_upper_peer_keeps_an_incomplete_pin_that_shares_a_block_with_a_refused_one(
         let links = serde_json::json!([{ "/": part.trim() }, { "/": other }]).to_string();
         ipfs_fed(below, &["dag", "put"], links.as_bytes()).trim().to_owned()
     });
-    below.does(&["pin", "add", "--wait", "--expire-in", "1h", "--public", &refused]);
+    refuse_upper_pin(below, &refused, "");
     for cid in [&incomplete, &refused] {
         top.does(&["pin", "add", "--no-status", cid]);
         wait_says(top, cid, "upper0", "pin_error");
@@ -1000,7 +1028,7 @@ fn an_upper_peer_keeps_a_pin_whose_lost_block_may_link_to_a_refused_one() {
     let links = serde_json::json!([{ "/": refused }, "a folder block"]).to_string();
     let folder = ipfs_fed(below, &["dag", "put"], links.as_bytes()).trim().to_owned();
     top.does(&["pin", "add", "--wait", &folder]);
-    below.does(&["pin", "add", "--wait", "--expire-in", "1h", "--public", &refused]);
+    refuse_upper_pin(below, &refused, "");
     top.does(&["pin", "add", "--no-status", &refused]);
     wait_says(top, &refused, "upper0", "pin_error");
     support::damage::overwrite(&below.folder.join("ipfs"), b"a folder block");
@@ -1033,7 +1061,7 @@ fn a_refused_pin_keeps_what_its_root_links_to_once_that_has_arrived_and_nothing_
     let md5 =
         cid::Cid::new_v1(hash::DAG_PB, cid::multihash::Multihash::wrap(0xd5, &[7; 16]).unwrap()).to_string();
     for cid in [&root, &md5] {
-        below.does(&["pin", "add", "--no-status", "--expire-in", "1h", "--public", cid]);
+        refuse_upper_pin(below, cid, "");
         top.does(&["pin", "add", "--no-status", cid]);
         wait_says(top, cid, "upper0", "pin_error");
     }
@@ -1056,7 +1084,7 @@ fn an_upper_peer_keeps_a_pin_on_another_lower_board_while_one_is_refused() {
     let folder = ipfs_fed(far, &["dag", "put"], links.as_bytes()).trim().to_owned();
     let on_far = format!("replication=1&user-allocations={}", far.id());
     far.json("POST", &format!("/pins/{folder}?{on_far}"));
-    far.json("POST", &format!("/pins/{file}?{on_far}&expire-in=1h&meta-pinfold.public=true"));
+    refuse_upper_pin(far, &file, &on_far);
     top.runs(&format!("pin add --wait {folder}; pin add --no-status {file}"));
     wait_says(top, &file, "upper0", "pin_error");
     top.does(&["pin", "rm", "--no-status", &folder]);

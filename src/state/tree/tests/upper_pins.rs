@@ -1,0 +1,167 @@
+//! The claim of an upper cluster beside the other claims on its CID.
+
+use super::*;
+use crate::public::PublicChange;
+use crate::replacement::{ReplacePin, ReplacedClaim};
+use crate::store::Table;
+use crate::tree::publicity::is_public;
+use crate::upper_pins::{has_upper_claim, needs_date, UpperPinChange, UpperScope};
+use crate::{version, PinMode, PinRequest, RaiseVersion, RequestChange, RequestId};
+use pinfold_base::types::PublicScope;
+
+const DAG_PB: u64 = 0x70;
+const EXPIRY: Timestamp = Timestamp { secs: 99, nanos: 0 };
+
+fn world() -> World {
+    let mut world = World::new();
+    world.command(Command::Version(RaiseVersion(version::UPPER_PINS))).expect("accepted");
+    world
+}
+
+fn upper(scope: UpperScope) -> PinChange {
+    let mut pin = pin("a");
+    pin.make_upper_pin(scope);
+    PinChange::Claim(vec![pin])
+}
+
+fn own() -> Pin {
+    let mut own = Pin { name: "own".into(), expire_at: EXPIRY, ..pin("a") };
+    own.set_mark(Some(true));
+    own
+}
+
+fn request() -> Command {
+    let request = PinRequest { id: 7, ..PinRequest::own(&pin("a")) };
+    let pin = Box::new(Pin { requests: vec![request], ..pin("a") });
+    Command::Request(RequestChange::Add { pin, instead_of: None })
+}
+
+fn end_upper(content: &str) -> Command {
+    Command::UpperPin(UpperPinChange::End(StoredCid(cid(content))))
+}
+
+fn record(world: &World, content: &str) -> Pin {
+    PinReader::new(world.tree.0.clone()).get(&cid(content)).expect("readable").expect("pinned")
+}
+
+fn is_shared(world: &World, scope: PublicScope) -> bool {
+    is_public(&record(world, "a"), scope, &world.tree).expect("readable")
+}
+
+/// A cluster in which both levels have pinned `a`.
+fn pinned_by_both(is_upper_first: bool) -> World {
+    let (mut world, mut changes) = (world(), [PinChange::Claim(vec![own()]), upper(UpperScope::Open)]);
+    changes.rotate_left(is_upper_first.into());
+    for change in changes {
+        world.pin(change);
+    }
+    world
+}
+
+#[test]
+fn an_upper_unpin_leaves_the_own_pin_as_it_was() {
+    for is_upper_first in [false, true] {
+        let mut world = pinned_by_both(is_upper_first);
+        assert_eq!(world.command(end_upper("a")), Ok(()));
+        assert_eq!(world.command(end_upper("a")), Err(Kind::NotFound));
+        assert_eq!(record(&world, "a"), own());
+    }
+}
+
+#[test]
+fn the_upper_pin_outlasts_every_end_of_the_own_pin_and_takes_nothing_from_it() {
+    let claim = ReplacedClaim::Pin;
+    let replacement =
+        ReplacePin { old: cid("a"), claim, successor: cid("b"), request: None, id: 7, at: EXPIRY };
+    let end_request = |id| Command::Request(RequestChange::End(RequestId { cid: cid("a"), id }));
+    let endings = [
+        vec![Command::Pin(PinChange::Remove(cid("a")))],
+        vec![Command::Pin(PinChange::Expire(cid("a"), EXPIRY))],
+        vec![end_request(0)],
+        vec![Command::Replace(replacement.into()), end_request(7)],
+    ];
+    for (ending, is_upper_first) in endings.iter().flat_map(|ending| [(ending, false), (ending, true)]) {
+        let mut world = pinned_by_both(is_upper_first);
+        world.pin(PinChange::Claim(vec![pin("b")]));
+        for command in ending {
+            world.command(command.clone()).expect("accepted");
+        }
+        assert_eq!(PinChange::Claim(vec![record(&world, "a")]), upper(UpperScope::Open), "{ending:?}");
+        world.command(end_upper("a")).expect("accepted");
+        assert!(!world.has("a"));
+    }
+}
+
+#[test]
+fn an_unpin_here_ends_the_upper_pin_last() {
+    let mut world = world();
+    world.pin(upper(UpperScope::Open));
+    world.command(request()).expect("accepted");
+    world.pin(PinChange::Remove(cid("a")));
+    assert_eq!(PinChange::Claim(vec![record(&world, "a")]), upper(UpperScope::Open));
+    world.pin(PinChange::Remove(cid("a")));
+    assert!(!world.has("a"));
+}
+
+#[test]
+fn an_upper_pin_that_outlasts_its_file_shows_only_what_its_scope_allows() {
+    let scopes = [
+        (UpperScope::Open, true, true),
+        (UpperScope::Unshared, true, false),
+        (UpperScope::Hidden, false, false),
+    ];
+    for (scope, is_shown, is_public) in scopes {
+        let mut world = world();
+        world.apply([keep("a"), file(20, ROOT, "a", "a")]);
+        world.pin(upper(scope));
+        assert!(is_shared(&world, PublicScope::All));
+        world.delete(20);
+        world.pin(upper(UpperScope::Open));
+        assert_eq!(world.tree.shows(&record(&world, "a"), &Viewer::Other), Ok(is_shown), "{scope:?}");
+        assert_eq!(is_shared(&world, PublicScope::All), is_public, "{scope:?}");
+        assert_eq!(world.tree.export(Viewer::Board).count(), 1, "{scope:?}");
+    }
+}
+
+#[test]
+fn a_public_mark_by_cid_ends_with_the_file() {
+    let mut world = world();
+    world.apply([keep("a"), file(20, ROOT, "a", "a")]);
+    world.pin(upper(UpperScope::Unshared));
+    world.command(Command::Public(PublicChange::MarkPin(StoredCid(cid("a")), true))).expect("accepted");
+    assert!(is_shared(&world, PublicScope::Marked));
+    world.delete(20);
+    assert!(!is_shared(&world, PublicScope::Marked));
+}
+
+#[test]
+fn the_mark_of_a_direct_pin_does_not_publish_a_recursive_upper_pin() {
+    let mut world = world();
+    let root = cid::Cid::new_v1(DAG_PB, *cid("a").hash());
+    let mut upper = Pin { cid: root, ..pin("a") };
+    upper.make_upper_pin(UpperScope::Open);
+    world.pin(PinChange::Claim(vec![Pin { cid: root, mode: PinMode::Direct, ..own() }, upper]));
+    let record = PinReader::new(world.tree.0.clone()).get(&root).expect("readable").expect("pinned");
+    assert_eq!(record.mode, PinMode::Recursive);
+    assert_eq!(is_public(&record, PublicScope::All, &world.tree), Ok(false));
+}
+
+#[test]
+fn only_bare_pins_from_before_the_upgrade_count_as_upper_ones() {
+    assert_eq!(needs_date(&world().tree), Ok(false));
+    let mut world = World::new();
+    world.pin(PinChange::PutMany(vec![pin("bare"), Pin { name: "a name".into(), ..pin("named") }]));
+    world.command(Command::Version(RaiseVersion(version::UPPER_PINS))).expect("accepted");
+    assert_eq!(needs_date(&world.tree), Ok(true));
+    for time in [10, 30] {
+        world.command(Command::UpperPin(UpperPinChange::Since(time))).expect("accepted");
+    }
+    world.pin(PinChange::Claim(vec![Pin::new(cid("later"), Timestamp::from_secs(20))]));
+    for (content, is_upper) in [("bare", true), ("named", false), ("later", false)] {
+        assert_eq!(has_upper_claim(&world.tree, &record(&world, content)), Ok(is_upper), "{content}");
+        assert_eq!(world.command(end_upper(content)).is_ok(), is_upper, "{content}");
+        assert_eq!(world.has(content), !is_upper, "{content}");
+    }
+    assert_eq!(world.tree.0.get(Table::Meta, b"upper-pins-since"), Ok(Some(vec![23, 20])));
+    assert_eq!(Command::UpperPin(UpperPinChange::Since(10)).encode(), [23, 0, 1, 20]);
+}

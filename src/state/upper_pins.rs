@@ -1,0 +1,267 @@
+//! The claim of an upper cluster that uses this one as its IPFS daemon. See decision 35.
+//!
+//! Usually the claim is the CID's plain pin. If this cluster has a plain pin of its own, the claim is only noted on that pin,
+//! and takes its place when it ends. Both forms are metadata keys, so that exports and backups carry them.
+
+use super::claims::{ClaimShare, Claims};
+use super::codec::{check_cid, FORMAT_23};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
+use super::tree::{Lookup, StoredCid};
+use super::{version, Event, Outcome, Pin, PinMode};
+use crate::store::{record, Table};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::types::PUBLIC_KEY;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The metadata key of a plain pin that only an upper cluster has asked for.
+const PIN_KEY: &str = "pinfold.upper-pin";
+/// The metadata key of a plain pin of this cluster whose CID an upper cluster has pinned too.
+const CLAIM_KEY: &str = "pinfold.upper-claim";
+/// Key in [`Table::Meta`] of the time from which upper pins are recorded, in seconds since 1970. Only a cluster that had pins
+/// before [`version::UPPER_PINS`] has this row.
+const SINCE: &[u8] = b"upper-pins-since";
+/// That time until the leader has set it.
+const UNDATED: i64 = i64::MAX;
+const CHANGE: CommandTag = (FORMAT_23, 0);
+
+/// What an upper pin shows by itself, from most to least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum UpperScope {
+    /// As much as any plain pin.
+    Open,
+    /// Readers of the pin list see it, but it does not count as public for `--all`.
+    Unshared,
+    /// Nothing: only the other claims decide who may read its content.
+    Hidden,
+}
+
+const SCOPES: [(UpperScope, &str); 3] =
+    [(UpperScope::Open, "open"), (UpperScope::Unshared, "unshared"), (UpperScope::Hidden, "hidden")];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UpperClaim {
+    pub scope: UpperScope,
+    /// Whether the plain pin exists only for this claim.
+    pub is_plain_pin: bool,
+}
+
+impl Pin {
+    pub fn upper_claim(&self) -> Option<UpperClaim> {
+        let read = |key: &str| {
+            let word = self.metadata.get(key).filter(|_| !self.only_requested)?;
+            let (scope, _) = SCOPES.into_iter().find(|(_, name)| name == word)?;
+            Some(UpperClaim { scope, is_plain_pin: key == PIN_KEY })
+        };
+        read(PIN_KEY).or_else(|| read(CLAIM_KEY))
+    }
+
+    pub fn set_upper_claim(&mut self, claim: Option<UpperClaim>) {
+        self.metadata.remove(PIN_KEY);
+        self.metadata.remove(CLAIM_KEY);
+        for (scope, name) in SCOPES {
+            let key = claim.filter(|claim| claim.scope == scope).map(UpperClaim::key);
+            self.metadata.extend(key.map(|key| (key.to_owned(), name.to_owned())));
+        }
+    }
+
+    /// The scope of its plain pin, if that exists only for an upper cluster.
+    pub fn upper_pin(&self) -> Option<UpperScope> {
+        self.upper_claim().filter(|claim| claim.is_plain_pin).map(|claim| claim.scope)
+    }
+
+    /// Whether its plain pin is an upper cluster's, and does not count as public for `--all`.
+    pub fn is_unshared_upper_pin(&self) -> bool {
+        self.upper_pin().is_some_and(|scope| scope != UpperScope::Open)
+    }
+
+    /// Whether it has a plain pin that is not just an upper cluster's.
+    pub fn has_own_pin(&self) -> bool {
+        !self.only_requested && self.upper_pin().is_none()
+    }
+
+    /// Turns its plain pin into that of an upper cluster, which has no name, expiry or public mark.
+    pub fn make_upper_pin(&mut self, scope: UpperScope) {
+        let mark = self.private_mark();
+        (self.name, self.metadata, self.expire_at) = (String::new(), [].into(), Timestamp::ZERO);
+        self.set_mark(mark);
+        self.set_upper_claim(Some(UpperClaim { scope, is_plain_pin: true }));
+    }
+}
+
+impl UpperClaim {
+    fn key(self) -> &'static str {
+        if self.is_plain_pin {
+            PIN_KEY
+        } else {
+            CLAIM_KEY
+        }
+    }
+}
+
+fn since(state: &impl Lookup) -> Result<Option<i64>> {
+    let time = state.row(SINCE)?.map(|row| record::decode(FORMAT_23, &row)).transpose();
+    time.map_err(|fault| fault.into_error("the time from which upper pins are recorded", Kind::Corrupt))
+}
+
+fn set_since(txn: &mut Transaction, time: i64) -> Result<()> {
+    txn.put(Table::Meta, SINCE.to_vec(), Some(record::encode(FORMAT_23, &time)))
+}
+
+/// Call this when the cluster reaches [`version::UPPER_PINS`].
+pub(super) fn begin(txn: &mut Transaction) -> Result<()> {
+    if txn.scan(Table::Pins, b"", b"\0", 1)?.is_empty() {
+        return Ok(());
+    }
+    set_since(txn, UNDATED)
+}
+
+/// Whether the leader has yet to propose [`UpperPinChange::Since`].
+pub fn needs_date(state: &impl Lookup) -> Result<bool> {
+    Ok(since(state)? == Some(UNDATED))
+}
+
+/// Whether a plain pin looks like an upper one, and dates from before those were recorded. It counts as one, since otherwise
+/// no upper unpin would free it.
+fn is_unrecorded(state: &impl Lookup, pin: &Pin) -> Result<bool> {
+    let is_bare = !pin.only_requested
+        && pin.name.is_empty()
+        && pin.expire_at.is_zero()
+        && pin.metadata.keys().all(|key| key == PUBLIC_KEY);
+    Ok(is_bare && since(state)?.is_some_and(|since| pin.timestamp.secs < since))
+}
+
+/// Whether an upper cluster has a claim on a CID, or is taken to have one.
+pub fn has_upper_claim(state: &impl Lookup, pin: &Pin) -> Result<bool> {
+    Ok(pin.upper_claim().is_some() || is_unrecorded(state, pin)?)
+}
+
+/// The claims on a CID, with an [unrecorded](is_unrecorded) pin as the upper claim.
+fn load(txn: &mut Transaction, cid: &cid::Cid) -> Result<Option<Claims>> {
+    let Some(mut claims) = Claims::load(txn, cid)? else { return Ok(None) };
+    if claims.upper.is_none() && is_unrecorded(&*txn, &claims.record)? {
+        claims.upper = Some(UpperClaim { scope: UpperScope::Open, is_plain_pin: true });
+    }
+    Ok(Some(claims))
+}
+
+/// Adds the upper claim for which `pin` stands, and returns the record.
+pub(super) fn add(txn: &mut Transaction, mut pin: Pin, scope: UpperScope) -> ApplyResult<Pin> {
+    pin.expire_at = Timestamp::ZERO;
+    let Some(mut claims) = load(txn, &pin.cid)? else {
+        pin.check().map_err(ApplyError::Answer)?;
+        txn.put_pin(&pin)?;
+        return Ok(pin);
+    };
+    let is_plain_pin = claims.shares.pin.is_none() || claims.is_upper_pin();
+    if claims.record.mode == PinMode::Recursive {
+        pin.mode = PinMode::Recursive;
+    }
+    if pin.mode == PinMode::Recursive {
+        claims.deepen_for_upper_pin();
+    }
+    claims.upper =
+        Some(UpperClaim { scope: claims.upper.map_or(scope, |old| old.scope.max(scope)), is_plain_pin });
+    if is_plain_pin {
+        pin.keep_mark(claims.shares.pin.and_then(|old| old.public));
+        claims.pin(pin);
+    }
+    claims.keep(txn)
+}
+
+impl Claims {
+    /// Whether the plain pin exists only for an upper cluster.
+    pub(super) fn is_upper_pin(&self) -> bool {
+        self.upper.is_some_and(|claim| claim.is_plain_pin)
+    }
+
+    /// As [`Pin::is_unshared_upper_pin`].
+    pub(super) fn is_unshared_upper_pin(&self) -> bool {
+        self.upper.is_some_and(|claim| claim.is_plain_pin && claim.scope != UpperScope::Open)
+    }
+
+    /// Keeps the upper claim beside `new`, a plain pin of this cluster.
+    pub(super) fn keep_upper_claim_beside(&mut self, new: &Pin) {
+        // The upper pin stays recursive after `new`, although it has asked for one block.
+        let deepens = self.record.is_first_block_only() && new.mode == PinMode::Recursive;
+        let least = if deepens { UpperScope::Unshared } else { UpperScope::Open };
+        let claim = self.upper.or(new.upper_claim());
+        self.upper = claim.map(|claim| UpperClaim { scope: claim.scope.max(least), is_plain_pin: false });
+    }
+
+    /// Writes the upper claim into the record. It becomes the plain pin if that has ended.
+    pub(super) fn store_upper_claim(&mut self) {
+        let Some(claim) = self.upper else { return };
+        if self.shares.pin.is_some() {
+            return self.record.set_upper_claim(Some(claim));
+        }
+        let ClaimShare { copies, public } = self.former_pin.unwrap_or(ClaimShare::of(&self.record));
+        self.shares.pin = Some(ClaimShare { copies, public: public.filter(|is_public| !is_public) });
+        self.record.only_requested = false;
+        self.record.make_upper_pin(claim.scope);
+    }
+}
+
+/// From [`version::UPPER_PINS`] on. An upper claim is made like any plain pin, by one that [says so](Pin::make_upper_pin).
+/// Serialized as is, so new variants must go at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpperPinChange {
+    /// Ends the upper claim on a CID, and no other; `NotFound` without one.
+    End(StoredCid),
+    /// Sets the time from which upper pins are recorded, unless that is known.
+    Since(i64),
+}
+
+fn end(txn: &mut Transaction, cid: &cid::Cid) -> ApplyResult<Event> {
+    let missing = || ApplyError::Answer(Error::not_found("pin is not part of the pinset"));
+    let old = txn.pin(cid)?.ok_or_else(missing)?;
+    let mut claims = load(txn, cid)?.filter(|claims| claims.upper.is_some()).ok_or_else(missing)?;
+    if claims.is_upper_pin() {
+        claims.unpin();
+    }
+    claims.upper = None;
+    Ok(match claims.store(txn)? {
+        // Only the record with the claim says who may learn of this event.
+        Event::Unpinned(_) => Event::Unpinned(Arc::new(old)),
+        kept => kept,
+    })
+}
+
+impl CommandFamily for UpperPinChange {
+    type Model = ();
+    const FORMAT: u8 = FORMAT_23;
+
+    fn encode(&self) -> Vec<u8> {
+        family::encode(CHANGE, self)
+    }
+
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
+        (encoded.form == CHANGE).then(|| encoded.fields()).transpose()
+    }
+
+    fn check(&self) -> Result<()> {
+        match self {
+            UpperPinChange::End(cid) => check_cid(&cid.0),
+            UpperPinChange::Since(_) => Ok(()),
+        }
+    }
+
+    fn needs(&self) -> u16 {
+        version::UPPER_PINS
+    }
+
+    fn needs_disk_space(&self) -> bool {
+        false
+    }
+
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let events = match self {
+            UpperPinChange::End(cid) => vec![end(txn, &cid.0)?],
+            UpperPinChange::Since(time) if needs_date(&*txn)? => set_since(txn, time).map(|()| Vec::new())?,
+            UpperPinChange::Since(_) => Vec::new(),
+        };
+        Ok((Outcome::Done, events))
+    }
+}

@@ -1,0 +1,120 @@
+//! The pin of an upper cluster shows nothing that the lower cluster withholds.
+
+use super::ended_marks::{assert_withheld, public_board};
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::logins::{opened, Login};
+use crate::support::proxied::{behind, proxy_of};
+
+fn above(board: &Peer) -> Cluster {
+    Cluster::with(1, |_, config| behind(config, &[proxy_of(board)]))
+}
+
+fn pin_above(upper: &Cluster, cid: &str) {
+    upper.peers[0].does(&["pin", "add", "--wait", cid]);
+}
+
+fn reads(login: &Login, board: &Peer, cid: &str) -> bool {
+    login.status(board.gateway(), &format!("GET /ipfs/{cid}")) == 200
+}
+
+/// Returns the logins of the owner of the folder `Ann`, and of another admin.
+fn add_admins(board: &Peer) -> [Login; 2] {
+    let logins = ["ann", "tim"].map(|name| board.add_user(name, &["--role", "admin"]));
+    board.runs("mkdir Ann; access Ann --owner ann");
+    logins
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_is_public_only_while_it_is_in_use() {
+    for scope in ["--all", "--marked"] {
+        let (lower, stranger) = public_board(scope);
+        let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+        let cid = board.add_bytes("letter", "a letter", &["--wait"]);
+        pin_above(&upper, &cid);
+        if scope == "--marked" {
+            board.does(&["public", &cid]);
+        }
+        becomes(true, || stranger.gets(&cid));
+        board.runs("rm letter; removed --forget letter; ipfs gc");
+        assert_withheld(board, &stranger, &cid, scope);
+        assert_eq!(upper.peers[0].does(&["cat", &cid]), "a letter");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn removed_content_stays_offline_until_it_is_restored_and_other_content_does_not() {
+    let (lower, stranger) = public_board("--all");
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    let removed = board.add_bytes("removed", "removed", &["--wait"]);
+    let local = lower.local("album", &[("open", "for all"), ("secret", "deleted")]);
+    let album = board.does(&["add", "-Q", "--wait", &local]);
+    board.runs("rm removed; rm album/secret; removed --forget album/secret");
+    becomes(true, || !board.does(&["pin", "ls"]).contains(&album));
+    for cid in [&removed, &album] {
+        pin_above(&upper, cid);
+        assert_withheld(board, &stranger, cid, cid);
+    }
+    board.runs("removed --restore removed");
+    let other = upper.peers[0].add_bytes("other", "only from above", &["--wait"]);
+    becomes(true, || stranger.gets(&removed) && stranger.gets(&other));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_rest_of_a_folder_stays_public_when_a_file_is_removed_or_deleted() {
+    let (lower, stranger) = public_board("--all");
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    let files = [("open", "for all"), ("removed", "removed"), ("deleted", "deleted")];
+    let album = board.does(&["add", "-Q", "--wait", &lower.local("album", &files)]);
+    let [open, removed, deleted] = files.map(|(name, text)| board.add_bytes(name, text, &["--no-pin"]));
+    pin_above(&upper, &album);
+    board.runs("rm album/removed; rm album/deleted; removed --forget album/deleted");
+    for cid in [&album, &removed, &deleted] {
+        becomes(false, || stranger.gets(cid));
+    }
+    becomes(true, || stranger.gets(&open));
+    board.does(&["ipfs", "gc"]);
+    assert_withheld(board, &stranger, &deleted, "deleted");
+    assert_eq!(upper.peers[0].does(&["cat", &format!("{album}/deleted")]), "deleted");
+    let pins = board.lines("/allocations?tree=true");
+    assert_eq!(pins.iter().filter(|pin| pin["metadata"].to_string().contains("upper")).count(), 1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_file_keeps_its_readers_even_when_it_is_gone_or_restored() {
+    let lower = opened();
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    let [ann, tim] = add_admins(board);
+    let local = lower.local("papers", &[("inner", "inside a folder"), ("other", "another file")]);
+    board.does(&["add", "--wait", "--into", "Ann", &local]);
+    let inner = board.add_bytes("inner", "inside a folder", &["--no-pin"]);
+    let added = board.add_bytes("added", "an added file", &["--wait", "--into", "Ann"]);
+    let (written, gone) =
+        (board.put("Ann/written", "a written file"), board.put("Ann/gone", "a deleted file"));
+    for cid in [&inner, &added, &written, &gone] {
+        pin_above(&upper, cid);
+        assert_eq!((reads(&ann, board, cid), reads(&tim, board, cid)), (true, false), "{cid}");
+    }
+    board.runs("rm Ann/gone; removed --forget Ann/gone; ipfs gc");
+    let backup = lower.path("backup");
+    board.does(&["backup", "--content", backup.to_str().unwrap()]);
+    let restored = opened();
+    restored.peers[0].does(&["restore", backup.to_str().unwrap()]);
+    for board in [board, &restored.peers[0]] {
+        assert_eq!(board.does(&["cat", &gone]), "a deleted file");
+        assert_eq!(board.read("Ann/written"), "a written file");
+        let common = board.put("common", "for everybody");
+        let other = board.add_user("kim", &["--role", "admin"]);
+        let (_, pins) = other.ask(board, "GET /allocations?tree=true", "");
+        assert!(reads(&other, board, &common) && pins.contains(&common), "{pins}");
+        for cid in [&inner, &added, &written, &gone] {
+            assert!(!reads(&other, board, cid) && !pins.contains(cid.as_str()), "{cid}");
+        }
+    }
+    upper.peers[0].does(&["pin", "rm", &gone]);
+    becomes(false, || board.pinned_cids().contains(&gone));
+}
