@@ -233,7 +233,7 @@ impl Claims {
 
     /// Ends the plain pin, even if it is an upper cluster's.
     pub(super) fn unpin(&mut self) {
-        self.upper.take_if(|claim| claim.is_plain_pin);
+        self.upper.take_if(|claim| claim.is_plain_pin());
         self.former_pin = self.shares.pin.take();
         self.needs_label |= self.former_pin.is_some();
         self.shares.files.take_if(|_| planted::is(Bug::UnpinTakesFiles));

@@ -121,7 +121,8 @@ impl CommandFamily for PinChange {
         let is_accepted = |pin: &Pin| {
             let mut marked = pin.clone();
             marked.keep_mark(Some(false));
-            marked.set_upper_claim(Some(UpperClaim { scope: UpperScope::Unshared, is_plain_pin: false }));
+            let copies = Some(tree::ReplicationFactors(i32::MAX, i32::MAX));
+            marked.set_upper_claim(Some(UpperClaim { scope: UpperScope::Unshared, copies }));
             // The plain pin that is there may have no room for an upper claim.
             pin.mode == PinMode::Recursive && pin.upper_pin().is_none() && marked.check().is_ok()
         };

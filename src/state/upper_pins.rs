@@ -7,18 +7,20 @@ use super::claims::{ClaimShare, Claims};
 use super::codec::{check_cid, FORMAT_23};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::transaction::{ApplyError, ApplyResult, Transaction};
-use super::tree::{Lookup, StoredCid};
+use super::tree::{Lookup, ReplicationFactors, StoredCid, Tree, ROOT};
 use super::{version, Event, Outcome, Pin, PinMode};
 use crate::store::{record, Table};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::types::PUBLIC_KEY;
+use pinfold_base::types::{PUBLIC_KEY, SUCCEEDS_KEY};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The metadata key of a plain pin that only an upper cluster has asked for.
+/// The metadata key of a plain pin that only an upper cluster has asked for. Its value is the scope.
 const PIN_KEY: &str = "pinfold.upper-pin";
-/// The metadata key of a plain pin of this cluster whose CID an upper cluster has pinned too.
+/// The metadata key of a plain pin of this cluster whose CID an upper cluster has pinned too. Its value is the scope,
+/// the fewest and the most copies, as in `open,2,3`.
 const CLAIM_KEY: &str = "pinfold.upper-claim";
 /// Key in [`Table::Meta`] of the time from which upper pins are recorded, in seconds since 1970. Only a cluster that had pins
 /// before [`version::UPPER_PINS`] has this row.
@@ -44,32 +46,51 @@ const SCOPES: [(UpperScope, &str); 3] =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpperClaim {
     pub scope: UpperScope,
-    /// Whether the plain pin exists only for this claim.
-    pub is_plain_pin: bool,
+    /// The copies that it gets when it becomes the plain pin; `None` if it is that already. An upper cluster asks for no number,
+    /// so a plain pin of this cluster sets it meanwhile.
+    pub copies: Option<ReplicationFactors>,
+}
+
+impl UpperClaim {
+    /// The claim that the metadata of a pin, or of a line of an export, records.
+    pub fn in_metadata(metadata: &BTreeMap<String, String>) -> Option<UpperClaim> {
+        let scope = |word: &str| SCOPES.into_iter().find(|(_, name)| *name == word).map(|(scope, _)| scope);
+        if let Some(word) = metadata.get(PIN_KEY) {
+            return Some(UpperClaim { scope: scope(word)?, copies: None });
+        }
+        let mut words = metadata.get(CLAIM_KEY)?.split(',');
+        let scope = scope(words.next()?)?;
+        let copies = ReplicationFactors(words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        copies.check().is_ok().then_some(UpperClaim { scope, copies: Some(copies) })
+    }
+
+    fn to_metadata(self) -> Option<(String, String)> {
+        let (_, name) = SCOPES.into_iter().find(|(scope, _)| *scope == self.scope)?;
+        Some(match self.copies {
+            None => (PIN_KEY.to_owned(), name.to_owned()),
+            Some(ReplicationFactors(min, max)) => (CLAIM_KEY.to_owned(), format!("{name},{min},{max}")),
+        })
+    }
+
+    pub(super) fn is_plain_pin(self) -> bool {
+        self.copies.is_none()
+    }
 }
 
 impl Pin {
     pub fn upper_claim(&self) -> Option<UpperClaim> {
-        let read = |key: &str| {
-            let word = self.metadata.get(key).filter(|_| !self.only_requested)?;
-            let (scope, _) = SCOPES.into_iter().find(|(_, name)| name == word)?;
-            Some(UpperClaim { scope, is_plain_pin: key == PIN_KEY })
-        };
-        read(PIN_KEY).or_else(|| read(CLAIM_KEY))
+        UpperClaim::in_metadata(&self.metadata).filter(|_| !self.only_requested)
     }
 
     pub fn set_upper_claim(&mut self, claim: Option<UpperClaim>) {
         self.metadata.remove(PIN_KEY);
         self.metadata.remove(CLAIM_KEY);
-        for (scope, name) in SCOPES {
-            let key = claim.filter(|claim| claim.scope == scope).map(UpperClaim::key);
-            self.metadata.extend(key.map(|key| (key.to_owned(), name.to_owned())));
-        }
+        self.metadata.extend(claim.and_then(UpperClaim::to_metadata));
     }
 
     /// The scope of its plain pin, if that exists only for an upper cluster.
     pub fn upper_pin(&self) -> Option<UpperScope> {
-        self.upper_claim().filter(|claim| claim.is_plain_pin).map(|claim| claim.scope)
+        self.upper_claim().filter(|claim| claim.is_plain_pin()).map(|claim| claim.scope)
     }
 
     /// Whether its plain pin is an upper cluster's, and does not count as public for `--all`.
@@ -87,17 +108,32 @@ impl Pin {
         let mark = self.private_mark();
         (self.name, self.metadata, self.expire_at) = (String::new(), [].into(), Timestamp::ZERO);
         self.set_mark(mark);
-        self.set_upper_claim(Some(UpperClaim { scope, is_plain_pin: true }));
+        self.set_upper_claim(Some(UpperClaim { scope, copies: None }));
     }
 }
 
-impl UpperClaim {
-    fn key(self) -> &'static str {
-        if self.is_plain_pin {
-            PIN_KEY
-        } else {
-            CLAIM_KEY
+impl Tree {
+    /// A record as it would be without its upper pin, if a common added entry or a request would then give it a name.
+    pub fn without_upper_pin(&self, mut pin: Pin) -> Result<Pin> {
+        if pin.upper_pin().is_none() {
+            return Ok(pin);
         }
+        let (cid, mark) = (pin.cid, pin.mark());
+        pin.only_requested = self.any_added(&cid, |path, added| {
+            let is_common = path.area() == ROOT && path.access().is_none();
+            if is_common {
+                added.describe(&mut pin);
+            }
+            Ok(is_common)
+        })?;
+        if let Some(request) =
+            pin.requests.iter().find(|request| !pin.only_requested && !request.is_replaced())
+        {
+            (pin.name, pin.metadata, pin.only_requested) =
+                (request.name.clone(), request.metadata.clone(), true);
+        }
+        pin.set_mark(mark);
+        Ok(pin)
     }
 }
 
@@ -123,26 +159,21 @@ pub fn needs_date(state: &impl Lookup) -> Result<bool> {
     Ok(since(state)? == Some(UNDATED))
 }
 
-/// Whether a plain pin looks like an upper one, and dates from before those were recorded. It counts as one, since otherwise
-/// no upper unpin would free it.
+/// Whether a plain pin looks like an upper one, and dates from before those were recorded. An upper pin of its CID takes it
+/// over, since otherwise no upper unpin would free it.
 fn is_unrecorded(state: &impl Lookup, pin: &Pin) -> Result<bool> {
     let is_bare = !pin.only_requested
         && pin.name.is_empty()
         && pin.expire_at.is_zero()
-        && pin.metadata.keys().all(|key| key == PUBLIC_KEY);
+        && pin.metadata.keys().all(|key| key == PUBLIC_KEY || key == SUCCEEDS_KEY);
     Ok(is_bare && since(state)?.is_some_and(|since| pin.timestamp.secs < since))
-}
-
-/// Whether an upper cluster has a claim on a CID, or is taken to have one.
-pub fn has_upper_claim(state: &impl Lookup, pin: &Pin) -> Result<bool> {
-    Ok(pin.upper_claim().is_some() || is_unrecorded(state, pin)?)
 }
 
 /// The claims on a CID, with an [unrecorded](is_unrecorded) pin as the upper claim.
 fn load(txn: &mut Transaction, cid: &cid::Cid) -> Result<Option<Claims>> {
     let Some(mut claims) = Claims::load(txn, cid)? else { return Ok(None) };
     if claims.upper.is_none() && is_unrecorded(&*txn, &claims.record)? {
-        claims.upper = Some(UpperClaim { scope: UpperScope::Open, is_plain_pin: true });
+        claims.upper = Some(UpperClaim { scope: UpperScope::Open, copies: None });
     }
     Ok(Some(claims))
 }
@@ -156,14 +187,17 @@ pub(super) fn add(txn: &mut Transaction, mut pin: Pin, scope: UpperScope) -> App
         return Ok(pin);
     };
     let is_plain_pin = claims.shares.pin.is_none() || claims.is_upper_pin();
+    // A claim that exists keeps its copies.
+    let copies = claims.upper_copies().unwrap_or(pin.factors());
+    ReplicationFactors(pin.replication_min, pin.replication_max) = copies;
     if claims.record.mode == PinMode::Recursive {
         pin.mode = PinMode::Recursive;
     }
     if pin.mode == PinMode::Recursive {
         claims.deepen_for_upper_pin();
     }
-    claims.upper =
-        Some(UpperClaim { scope: claims.upper.map_or(scope, |old| old.scope.max(scope)), is_plain_pin });
+    let scope = claims.upper.map_or(scope, |old| old.scope.max(scope));
+    claims.upper = Some(UpperClaim { scope, copies: (!is_plain_pin).then_some(copies) });
     if is_plain_pin {
         pin.keep_mark(claims.shares.pin.and_then(|old| old.public));
         claims.pin(pin);
@@ -174,12 +208,16 @@ pub(super) fn add(txn: &mut Transaction, mut pin: Pin, scope: UpperScope) -> App
 impl Claims {
     /// Whether the plain pin exists only for an upper cluster.
     pub(super) fn is_upper_pin(&self) -> bool {
-        self.upper.is_some_and(|claim| claim.is_plain_pin)
+        self.upper.is_some_and(UpperClaim::is_plain_pin)
     }
 
     /// As [`Pin::is_unshared_upper_pin`].
     pub(super) fn is_unshared_upper_pin(&self) -> bool {
-        self.upper.is_some_and(|claim| claim.is_plain_pin && claim.scope != UpperScope::Open)
+        self.upper.is_some_and(|claim| claim.is_plain_pin() && claim.scope != UpperScope::Open)
+    }
+
+    fn upper_copies(&self) -> Option<ReplicationFactors> {
+        self.upper?.copies.or(self.shares.pin.map(|share| share.copies))
     }
 
     /// Keeps the upper claim beside `new`, a plain pin of this cluster.
@@ -187,8 +225,9 @@ impl Claims {
         // The upper pin stays recursive after `new`, although it has asked for one block.
         let deepens = self.record.is_first_block_only() && new.mode == PinMode::Recursive;
         let least = if deepens { UpperScope::Unshared } else { UpperScope::Open };
+        let copies = self.upper_copies().or(new.upper_claim().and_then(|claim| claim.copies));
         let claim = self.upper.or(new.upper_claim());
-        self.upper = claim.map(|claim| UpperClaim { scope: claim.scope.max(least), is_plain_pin: false });
+        self.upper = claim.map(|claim| UpperClaim { scope: claim.scope.max(least), copies });
     }
 
     /// Writes the upper claim into the record. It becomes the plain pin if that has ended.
@@ -198,6 +237,7 @@ impl Claims {
             return self.record.set_upper_claim(Some(claim));
         }
         let ClaimShare { copies, public } = self.former_pin.unwrap_or(ClaimShare::of(&self.record));
+        let copies = claim.copies.unwrap_or(copies);
         self.shares.pin = Some(ClaimShare { copies, public: public.filter(|is_public| !is_public) });
         self.record.only_requested = false;
         self.record.make_upper_pin(claim.scope);

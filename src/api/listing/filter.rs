@@ -73,6 +73,8 @@ impl RequestFilter {
         if self.only_marked && pin.mark() != Some(true) {
             return Vec::new();
         }
+        let uncovered = pins.without_upper_pin(pin);
+        let pin = uncovered.as_ref().unwrap_or(pin);
         // Pinning a file does not list it a second time.
         let is_listed_as_file = self.beside_files && !pin.name.is_empty() && pins.has_matching_file(pin);
         let is_own = !pin.only_requested && !is_listed_as_file;

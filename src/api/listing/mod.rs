@@ -53,6 +53,8 @@ pub(super) struct ListingQuery {
 }
 
 pub(super) fn request_of(pin: &Pin, id: u64, pins: &PinView) -> Option<PinRequest> {
+    let uncovered = pins.without_upper_pin(pin);
+    let pin = uncovered.as_ref().unwrap_or(pin);
     match id {
         0 => (!pin.only_requested || pins.is_listed_entry(pin)).then(|| PinRequest::own(pin)),
         id => pin.requests.iter().find(|request| request.id == id).cloned(),

@@ -14,7 +14,7 @@ use crate::http::{streamed, Response};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt as _};
+use futures::StreamExt;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content;
 use pinfold_base::types::json;
@@ -132,10 +132,11 @@ impl Proxy {
         let files = self.files(call);
         let pins = if call.composite { kept(files.pins()?).await? } else { files.pins()?.all() };
         let is_upper_peer = call.is_upper_peer;
-        let pins = pins.try_filter_map(move |pin| {
-            let is_named = part.as_ref().is_none_or(|part| pin.name.contains(part));
-            let is_wanted = wanted.matches(&pin) && is_named;
-            let listed = if is_wanted { listed(&files, pin, is_upper_peer) } else { Ok(None) };
+        let pins = pins.filter(move |pin| {
+            let named = |pin: &Pin| part.as_ref().is_none_or(|part| pin.name.contains(part));
+            let listed = pin.as_ref().map_or(true, |pin| {
+                wanted.matches(pin) && named(pin) && is_listed(&files, pin, is_upper_peer)
+            });
             std::future::ready(listed)
         });
         match streamed {
@@ -158,8 +159,7 @@ impl Proxy {
         };
         // Clients match on "is not pinned".
         let not_pinned = || Error::not_found(format!("Error: path '{text}' is not pinned"));
-        let pin =
-            files.pins()?.find(&cid)?.map_or(Ok(None), |pin| listed(&files, pin, call.is_upper_peer))?;
+        let pin = files.pins()?.find(&cid)?.filter(|pin| is_listed(&files, pin, call.is_upper_peer));
         if let Some(pin) = pin.as_ref().filter(|pin| wanted.matches(pin)) {
             if call.composite && !matches!(files.pins()?.holding(&cid).await?, Some((_, PinHealth::Held))) {
                 return Err(not_pinned());
@@ -176,10 +176,12 @@ impl Proxy {
     }
 }
 
-/// The pin, if this client sees it in lists.
-fn listed(files: &Files, pin: Pin, is_upper_peer: bool) -> Result<Option<Pin>> {
-    let is_listed = if is_upper_peer { files.has_upper_claim(&pin)? } else { files.is_pinned(&pin) };
-    Ok(is_listed.then_some(pin))
+fn is_listed(files: &Files, pin: &Pin, is_upper_peer: bool) -> bool {
+    if is_upper_peer {
+        files.has_upper_claim(pin)
+    } else {
+        files.is_pinned(pin)
+    }
 }
 
 /// The pins that their holders report as held.

@@ -31,7 +31,9 @@ pub use peer::{
     IpfsIdJson, MemberHealth, Metric, VersionInfo,
 };
 pub use pin::{type_name, PinJson, PinMode, PinRequestJson, PinType, PIN_TYPES};
-pub use public::{PublicBoard, PublicScope, PublicStatus, FOLLOW_KEY, PUBLIC_KEY, REPLACED_BY_KEY};
+pub use public::{
+    PublicBoard, PublicScope, PublicStatus, FOLLOW_KEY, PUBLIC_KEY, REPLACED_BY_KEY, SUCCEEDS_KEY,
+};
 pub use status::{GlobalPinInfo, PinInfo, StatusFilter, TrackerStatus};
 pub use worker::{JobProgress, WorkerState, WorkerStatus};
 pub use zones::{has_local_majority, ZoneLimit, HOME_ZONE};

@@ -393,6 +393,9 @@ async fn complete(
         return Ok(());
     }
     let cid = line.pin.cid;
+    if let Some(scope) = line.upper_scope {
+        files.narrow_upper_claim(cid, scope).await?;
+    }
     let Some(stored) = service.local.find(&cid)? else { return Ok(()) };
     if rules.requests {
         restore_requests(service, line, &stored).await?;

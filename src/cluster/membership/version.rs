@@ -10,7 +10,6 @@
 use super::MembershipService;
 use async_trait::async_trait;
 use libp2p::PeerId;
-use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
@@ -71,7 +70,7 @@ impl MembershipService {
     /// Notes when the cluster has begun to record upper pins. The command that raises the version has no time.
     async fn date_upper_pins(&self) -> Result<()> {
         if self.local.leads() && upper_pins::needs_date(&self.local.tree())? {
-            let since = UpperPinChange::Since(Timestamp::now().secs);
+            let since = UpperPinChange::Since(self.local.agreed_time().await.secs);
             self.local.consensus.propose(Command::UpperPin(since)).await?;
         }
         Ok(())

@@ -46,8 +46,8 @@ use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::transfer::interim_time;
 use pinfold_state::tree::{live_mark, RestoreClaim, RestoreId, RestoreLookup as _};
-use pinfold_state::upper_pins::UpperClaim;
-use pinfold_state::{transfer, ClaimShare, Command, Pin, PinChange, PinMode, PinRequest, PinType};
+use pinfold_state::upper_pins::{UpperClaim, UpperScope};
+use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinRequest, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -190,6 +190,8 @@ struct CheckedBatch {
     repins: Vec<(u64, Cid, PinOptions)>,
     /// The [ids](crate::mark_id) of the public marks that the list's entries must not bring.
     overruled_marks: Vec<u64>,
+    /// The scopes that lines have saved for upper claims that exist here too.
+    upper_scopes: Vec<(Cid, UpperScope)>,
     /// Whether any pin in the batch has an expiry.
     expires: bool,
     summary: ImportSummary,
@@ -398,7 +400,7 @@ impl FileService {
         let mut drafted: HashMap<Cid, usize> = HashMap::with_capacity(batch.len());
         for entry in batch {
             let line = entry.line();
-            let (mut is_for_files, mut has_requests) = (false, false);
+            let (mut is_for_files, mut has_requests, mut upper) = (false, false, None);
             let mut wanted = match entry {
                 ListEntry::Object { key, bytes, .. } => {
                     let json = transfer::read_object(key.clone(), bytes);
@@ -408,6 +410,8 @@ impl FileService {
                     };
                     has_requests = json.as_ref().is_ok_and(|json| !json.requests.is_empty());
                     is_for_files = !has_requests && json.as_ref().is_ok_and(|json| json.only_requested);
+                    upper =
+                        json.as_ref().ok().and_then(|json| UpperClaim::in_metadata(json.metadata.as_ref()?));
                     json.and_then(|json| self.whole(&json, options, &members))
                 }
                 ListEntry::Pin { pin, .. } => self.listed(pin, options),
@@ -419,6 +423,15 @@ impl FileService {
             };
             checked.summary.lines += 1;
             checked.summary.malformed += u64::from(wanted.is_err());
+            if let Some((pin, saved)) = wanted.as_ref().ok().zip(upper) {
+                if self.local.find(&pin.cid)?.is_some_and(|record| record.upper_claim().is_some()) {
+                    checked.upper_scopes.push((pin.cid, saved.scope));
+                    if pin.upper_pin().is_some() {
+                        checked.summary.unchanged += 1;
+                        continue;
+                    }
+                }
+            }
             let claimant = importer.claimant(entry);
             if let Some(pin) = wanted.as_mut().ok().filter(|_| claimant.is_some()) {
                 is_for_files |= importer.drop_expired_options(pin) && !has_requests;
@@ -464,25 +477,18 @@ impl FileService {
             if is_for_files {
                 pin.timestamp = interim_time(pin.timestamp.secs);
             }
-            let is_withheld = new && importer.needs_private_mark(entry, &cid, is_for_files)?;
+            let is_withheld = new
+                && !pin.is_unshared_upper_pin()
+                && importer.needs_private_mark(entry, &cid, is_for_files)?;
             if is_withheld {
                 pin.set_mark(Some(false));
             }
-            // The line of an upper pin changes no other claim, and so takes nothing from the existing pin.
-            let existing = match existing {
-                Some(old) if pin.upper_pin().is_some() => {
-                    let record = self.local.find(&cid)?;
-                    if record.is_some_and(|record| record.upper_claim().is_some()) {
-                        checked.summary.unchanged += 1;
-                    } else {
-                        ClaimShare { copies: old.factors(), public: pin.private_mark() }.describe(&mut pin);
-                        pin.allocations = old.allocations;
-                        checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
-                    }
-                    continue;
-                }
-                existing => existing,
-            };
+            // The line of an upper pin changes no other claim.
+            if let Some(old) = existing.as_ref().filter(|_| pin.upper_pin().is_some()) {
+                pin.allocations.clone_from(&old.allocations);
+                checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
+                continue;
+            }
             let listed = match &existing {
                 Some(old) if importer.is_for_added_entries((entry, &pin), old)? => Some(old),
                 _ => None,
@@ -521,7 +527,7 @@ impl FileService {
                 // mode.
                 let has_mode = !matches!(entry, ListEntry::Pin { pin, .. } if pin.direct.is_none());
                 if (old.mode, pin.mode) == (PinMode::Direct, PinMode::Recursive)
-                    && (has_mode || !options.keep.mode)
+                    && (has_mode || !options.keep.mode || old.is_only_filed())
                 {
                     kept.mode = PinMode::Recursive;
                     kept.set_mark(direct_pins::mark_when_deepened(old, &pin));
@@ -601,7 +607,9 @@ impl FileService {
         if json.only_requested {
             pin.set_upper_claim(None);
         } else if !pin.requests.is_empty() {
-            pin.set_upper_claim(pin.upper_claim().map(|claim| UpperClaim { is_plain_pin: false, ..claim }));
+            let beside =
+                |claim: UpperClaim| UpperClaim { copies: claim.copies.or(Some(pin.factors())), ..claim };
+            pin.set_upper_claim(pin.upper_claim().map(beside));
         }
         // An imported pin is a plain pin. Pinning-service requests are not imported.
         (pin.requests, pin.only_requested) = (Vec::new(), false);
@@ -646,7 +654,11 @@ impl FileService {
 
     /// Commits a checked batch. If it conflicts with a concurrent change, its pins are retried one by one.
     async fn commit_batch(&self, checked: CheckedBatch, files: Files) -> Result<ImportSummary> {
-        let CheckedBatch { mut ready, shrinking, repins, overruled_marks, mut summary, .. } = checked;
+        let CheckedBatch { mut ready, shrinking, repins, overruled_marks, upper_scopes, mut summary, .. } =
+            checked;
+        for (cid, scope) in upper_scopes {
+            files.narrow_upper_claim(cid, scope).await?;
+        }
         Box::pin(files.settle_sharing(overruled_marks)).await?;
         file_pins::commit_claims(&files, &mut ready, &mut summary).await?;
         for (line, cid, options) in repins {

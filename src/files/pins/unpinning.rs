@@ -282,6 +282,11 @@ impl Files {
     #[boxed]
     pub async fn end_request(&self, which: RequestId) -> Result<()> {
         self.principal.check_admin("unpin")?;
+        // The id of an added entry is also that of an upper pin.
+        let is_entry = |pin: Pin| which.id == 0 && pin.upper_pin().is_some() && self.is_listed_entry(&pin);
+        if self.service.local.find(&which.cid)?.is_some_and(is_entry) {
+            return self.remove_added(which.cid).await;
+        }
         match self.service.pins.end_request(which).await {
             Err(error) if error.kind() == Kind::NotFound && which.id == 0 => {
                 self.service.local.catch_up().await?;

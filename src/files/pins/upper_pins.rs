@@ -3,16 +3,28 @@
 //! Nobody here has asked for such a claim, so it must not show anything that the other claims withhold.
 
 use crate::compat::upper_pins as compat;
+use crate::rights::access::forms_of;
 use crate::Files;
 use cid::Cid;
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::publicity::is_shared_with_all;
 use pinfold_state::tree::{split_folders, Lookup as _, StoredCid, Viewer};
-use pinfold_state::upper_pins::{has_upper_claim, UpperPinChange, UpperScope};
+use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
 use pinfold_state::{version, Command, Pin, PinMode};
+use std::time::Duration;
+
+/// How long the folders of a new pin are searched for content that is withheld here. The upper peer waits meanwhile.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+fn is_forbidden(checked: Result<()>) -> Result<bool> {
+    match checked {
+        Err(error) if error.kind() == Kind::Forbidden => Ok(true),
+        checked => checked.map(|()| false),
+    }
+}
 
 impl Files {
     /// Whether the cluster can tell the claims of an upper cluster from its own.
@@ -20,11 +32,12 @@ impl Files {
         self.service.local.cluster_version() >= version::UPPER_PINS
     }
 
-    pub fn has_upper_claim(&self, pin: &Pin) -> Result<bool> {
+    /// An upper pin of an earlier release does not count, so that the upper cluster makes it again.
+    pub fn has_upper_claim(&self, pin: &Pin) -> bool {
         if self.records_upper_claims() {
-            has_upper_claim(&self.tree, pin)
+            pin.upper_claim().is_some()
         } else {
-            Ok(compat::suits_upper_cluster(pin))
+            compat::suits_upper_cluster(pin)
         }
     }
 
@@ -40,48 +53,105 @@ impl Files {
         let record = local.find(&cid)?;
         if let Some(record) = &record {
             let is_deep_enough = record.mode == PinMode::Recursive || wanted.mode == PinMode::Direct;
-            if is_deep_enough && self.has_upper_claim(record)? {
+            if is_deep_enough && self.has_upper_claim(record) {
                 return Ok(false);
             }
             // A CID has one record, with one mode.
             options.mode = if is_deep_enough { record.mode } else { wanted.mode };
         }
-        let mut pin = match (wanted.pin_update, &record) {
-            (Some(source), None) => pins.updated(cid, source, &options).await?,
-            (_, Some(own)) if own.has_own_pin() => {
-                Pin { mode: options.mode, requests: Vec::new(), ..own.clone() }
-            }
-            _ => pins.placed(pins.described(cid, &options)?, record.as_ref(), &[]).await?,
-        };
-        pin.make_upper_pin(self.upper_scope(cid, record).await?);
+        let mut pin = pins.described(cid, &options)?;
+        let mut preferred = Vec::new();
+        if let Some(source) = wanted.pin_update.filter(|_| record.is_none()) {
+            let updated = pins.updated(cid, source, &options).await?;
+            pin.set_mark(updated.private_mark());
+            (pin.pin_update, preferred) = (updated.pin_update, updated.allocations);
+        }
+        match &record {
+            // The leader adds holders if the claim needs more.
+            Some(own) if own.has_own_pin() => pin.allocations.clone_from(&own.allocations),
+            _ => pin = pins.placed(pin, record.as_ref(), &preferred).await?,
+        }
+        pin.make_upper_pin(self.upper_scope(cid, pin.mode).await?);
         pins.commit(pin).await.map(|_| true)
     }
 
-    async fn upper_scope(&self, cid: Cid, record: Option<Pin>) -> Result<UpperScope> {
-        // An upper peer on another machine must be able to read what it has pinned, and could read that already.
-        let can_hide = self.principal.viewer == Viewer::Board;
-        match self.service.view(Principal::admin(Viewer::Other)).check_content(cid).await {
-            Err(error) if error.kind() == Kind::Forbidden && can_hide => return Ok(UpperScope::Hidden),
-            Err(error) if error.kind() == Kind::Forbidden => return Ok(UpperScope::Unshared),
-            checked => checked?,
-        }
-        let files = self.clone();
-        runtime::unblock(move || {
-            let tree = &files.tree;
-            // The CID that a folder was added with also covers the files that have left it.
-            let is_former_folder = tree.bundle(&cid)?.pin.0 != cid || !split_folders(tree, &cid)?.is_empty();
-            let has_files = tree.needs(&cid)?;
-            if can_hide && has_files && !tree.keeps_only_common_files(&cid)? {
-                return Ok(UpperScope::Hidden);
-            }
-            let is_withheld = match &record {
-                Some(record) => record.mode == PinMode::Recursive && !is_shared_with_all(record, tree)?,
-                None => files.is_only_removed(&cid)?,
-            };
-            let is_open = !(has_files || is_former_folder || is_withheld);
-            Ok(if is_open { UpperScope::Open } else { UpperScope::Unshared })
+    /// Gives an existing upper claim the scope that a backup has saved, if that shows less. The upper cluster may have
+    /// pinned the content again before its files were restored.
+    #[boxed]
+    pub async fn narrow_upper_claim(&self, cid: Cid, scope: UpperScope) -> Result<()> {
+        self.principal.check_admin("pin")?;
+        let shows_more = |pin: &Pin| pin.upper_claim().is_some_and(|claim| claim.scope < scope);
+        let Some(mut pin) = self.service.local.find(&cid)?.filter(shows_more) else { return Ok(()) };
+        pin.requests.clear();
+        pin.set_mark(None);
+        pin.make_upper_pin(scope);
+        self.service.pins.commit(pin).await.map(drop)
+    }
+
+    async fn upper_scope(&self, cid: Cid, mode: PinMode) -> Result<UpperScope> {
+        let (outsider, reader) =
+            (self.service.outsider(), self.service.view(Principal::admin(Viewer::Other)));
+        let (files, other) = (outsider.clone(), reader.clone());
+        let (is_withheld, is_restricted) = runtime::unblock(move || {
+            Ok::<_, Error>((files.is_withheld_root(&cid)?, other.is_restricted_root(&cid)?))
         })
-        .await
+        .await?;
+        // An outsider is refused all that a reader is, so most pins need only one search.
+        if !is_withheld && !is_restricted && !outsider.refuses_links(cid, mode).await? {
+            return Ok(UpperScope::Open);
+        }
+        // An upper peer on another machine must be able to read what it has pinned, and could read that already.
+        let is_hidden = self.principal.viewer == Viewer::Board
+            && (is_restricted
+                || is_forbidden(reader.check_content(cid).await)?
+                || reader.refuses_links(cid, mode).await?);
+        Ok(if is_hidden { UpperScope::Hidden } else { UpperScope::Unshared })
+    }
+
+    /// Whether files decide, or have decided, if this outsider gets a CID, or its other claims withhold it. Blocks.
+    fn is_withheld_root(&self, cid: &Cid) -> Result<bool> {
+        let tree = &self.tree;
+        for form in forms_of(cid) {
+            // The CID that a folder was added with also covers the files that have left it.
+            let is_former_folder =
+                tree.bundle(&form)?.pin.0 != form || !split_folders(tree, &form)?.is_empty();
+            let record = self.service.local.find(&form)?.filter(|record| record.mode == PinMode::Recursive);
+            if is_former_folder
+                || tree.needs(&form)?
+                || !record.map_or(Ok(true), |pin| is_shared_with_all(&pin, tree))?
+            {
+                return Ok(true);
+            }
+        }
+        self.is_suspect(cid)
+    }
+
+    /// Whether a CID is or was that of a restricted file, even if a pin shows it to this reader for now. Blocks.
+    fn is_restricted_root(&self, cid: &Cid) -> Result<bool> {
+        for form in forms_of(cid) {
+            let pin = self.tree.bundle(&form)?.pin.0;
+            if self.tree.needs(&pin)? && !self.tree.keeps_only_common_files(&pin)? {
+                return Ok(true);
+            }
+        }
+        let is_inner = self.sees_bundled(cid)? == Some(false) || self.is_hidden_garbage(cid)?;
+        Ok(is_inner && !self.not_in_visible_files([*cid.hash()].into())?.is_empty())
+    }
+
+    /// Whether a pin would reach what this viewer may not have, as far as this board stores its folders. If that takes too
+    /// long to tell, it does in a cluster that has anything to hide.
+    async fn refuses_links(&self, cid: Cid, mode: PinMode) -> Result<bool> {
+        if mode == PinMode::Direct {
+            return Ok(false);
+        }
+        match runtime::timeout(SEARCH_TIMEOUT, "the links", self.check_linked(cid, false)).await {
+            Err(error) if error.kind() != Kind::Forbidden => {
+                log::debug!(target: "cluster", "cannot tell what the upper pin of {cid} links to: {error}");
+                let files = self.clone();
+                runtime::unblock(move || files.may_hide_files()).await
+            }
+            checked => is_forbidden(checked),
+        }
     }
 
     /// Ends the claim of an upper cluster, and no other.

@@ -88,7 +88,7 @@ impl<'b> EntryWalk<'b> {
 
 impl Files {
     /// Whether a CID is that of a private file or folder, and the caller has not uploaded it lately. Blocks.
-    pub(super) fn is_suspect(&self, cid: &Cid) -> Result<bool> {
+    pub(crate) fn is_suspect(&self, cid: &Cid) -> Result<bool> {
         let is_unpublished =
             self.hides_unpublished && (self.is_only_removed(cid)? || self.is_marked_private(cid)?);
         let is_empty =
@@ -274,7 +274,7 @@ impl Files {
     }
 
     /// Blocks.
-    pub(super) fn not_in_visible_files(&self, mut suspects: Suspects) -> Result<Suspects> {
+    pub(crate) fn not_in_visible_files(&self, mut suspects: Suspects) -> Result<Suspects> {
         let mut visible = self.tree.walk(ROOT).only(|node| self.principal.sees(node.access()));
         while !suspects.is_empty() {
             let Some((_, node)) = visible.next().transpose()? else { break };

@@ -130,6 +130,11 @@ impl PinView {
         self.0.is_listed_entry(pin)
     }
 
+    /// The pin as the pinning service lists it, if an upper pin covers the name of another claim.
+    pub fn without_upper_pin(&self, pin: &Pin) -> Option<Pin> {
+        pin.upper_pin().and_then(|_| self.0.tree.without_upper_pin(pin.clone()).ok())
+    }
+
     /// Whether the name of a pin stands for an added entry that has all of its content.
     pub fn names_whole_entry(&self, pin: &Pin) -> bool {
         self.is_listed_entry(pin) && deleted_files::may_be_missing(&self.0.tree, &pin.cid) == Ok(false)

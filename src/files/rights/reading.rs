@@ -138,7 +138,7 @@ impl Files {
 
     /// Whether this was deleted from a restricted folder, and the caller has not brought it back. An import may go on with
     /// what an earlier run has refused.
-    pub(super) fn is_hidden_garbage(&self, cid: &Cid) -> Result<bool> {
+    pub(crate) fn is_hidden_garbage(&self, cid: &Cid) -> Result<bool> {
         Ok(!self.is_adopting
             && hidden_garbage::contains(&self.tree, cid)?
             && !(self.is_restoring && (!self.has_only_list || self.tree.is_only_refused(cid)?))
@@ -183,7 +183,7 @@ impl Files {
     }
 
     /// Whether the viewer may see one of the [`BundledFiles`] with this content; `None` if there are none. Blocks.
-    pub(super) fn sees_bundled(&self, cid: &Cid) -> Result<Option<bool>> {
+    pub(crate) fn sees_bundled(&self, cid: &Cid) -> Result<Option<bool>> {
         let mut sees = None;
         for id in self.bundled_with(cid)? {
             let Some(path) = self.tree.path_to(id)?.filter(|path| has_content(&path.node, cid)) else {
@@ -197,7 +197,7 @@ impl Files {
     }
 
     /// False if everybody may see every file. Blocks.
-    pub(super) fn may_hide_files(&self) -> Result<bool> {
+    pub(crate) fn may_hide_files(&self) -> Result<bool> {
         Ok(self.current_index()?.folders.iter().any(|(_, _, files)| *files > 0)
             || !hidden_garbage::is_empty(&self.tree)?
             || !self.tree.is_empty(LINKED)?

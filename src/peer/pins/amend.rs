@@ -157,7 +157,9 @@ impl PinService {
         let old = self.local.find_plain(&pin.cid)?.filter(|old| !old.is_over(now));
         let before = (pin.replication_min, pin.replication_max);
         if let Some(old) = &old {
-            keep_open(&mut pin, old, amendment.keep);
+            // The direct pin of an upper cluster says nothing about this one.
+            let mode = amendment.keep.mode && !(old.is_only_filed() && old.mode == PinMode::Direct);
+            keep_open(&mut pin, old, KeptOptions { mode, ..amendment.keep });
         }
         if !amendment.uploaded {
             pin = self.placed(pin, old.as_ref(), &preferred).await?;

@@ -16,6 +16,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::spill::FingerprintSet;
 use pinfold_base::types::PinJson;
 use pinfold_net::rpc::Method;
+use pinfold_state::upper_pins::UpperScope;
 use pinfold_state::Pin;
 use pinfold_tracker::TrackerStatus;
 use serde::{Deserialize, Serialize};
@@ -78,7 +79,8 @@ impl PinService {
                     return Err(Error::unavailable("cannot tell which pins were never fetched while a board does not answer: start it, and try again"));
                 }
                 for cid in &cids {
-                    unfetched.extend(service.local.find(cid)?.zip(reasons.get(cid).copied()));
+                    let pin = service.local.find(cid)?.filter(|pin| pin.upper_pin() != Some(UpperScope::Hidden));
+                    unfetched.extend(pin.zip(reasons.get(cid).copied()));
                 }
                 Ok(FailedPins { count: cids.len(), unfetched })
             }

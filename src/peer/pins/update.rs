@@ -9,13 +9,10 @@ use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
-use pinfold_base::types::{PinType, FOLLOW_KEY};
+use pinfold_base::types::{PinType, FOLLOW_KEY, SUCCEEDS_KEY};
 use pinfold_state::tree::publicity::has_public_claim;
 use pinfold_state::tree::{direct_pins, live_mark, Tree, Viewer, ROOT};
 use pinfold_state::{ClaimShares, Pin};
-
-/// The metadata key of an update's source, if that had added entries besides its plain pin.
-const SUCCEEDS_KEY: &str = "pinfold.succeeds-pin";
 
 /// Whether `pin` was made from the plain pin of `source`, so that a repeated update must spare its added entries.
 pub fn succeeds_plain_pin(pin: &Pin, source: Cid) -> bool {
@@ -74,6 +71,7 @@ impl PinService {
         }
         let spares_entries =
             is_repeated || record.has_own_pin() && tree.any_added(&source, |_, _| Ok(true))?;
+        let record = tree.without_upper_pin(record)?;
         let record = if record.is_only_replaced() { record.without_replacements() } else { record };
         let mut pin = Pin {
             cid,

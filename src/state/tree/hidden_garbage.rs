@@ -9,7 +9,8 @@ use super::{
     Tree, DISCARDED, LINKED, REMOVED, ROOT,
 };
 use crate::codec::check_cid;
-use crate::version;
+use crate::upper_pins::UpperScope;
+use crate::{version, Pin, PinReader};
 use cid::{Cid, Hash};
 use pinfold_base::error::{Error, Result};
 
@@ -85,14 +86,16 @@ fn content_below(nodes: impl Iterator<Item = Result<(String, Node)>>) -> impl It
 }
 
 /// Whether a pin may have files without an entry: a folder's pin that is not pruned, or is kept whole for what has moved
-/// out or for a link to its CID. True if that cannot be read.
+/// out, for a link to its CID or for an upper cluster. True if that cannot be read.
 fn may_keep_unlisted(tree: &Tree) -> bool {
     let has = |area, wanted: fn(&Node) -> bool| {
         tree.list(area).any(|found| found.map_or(true, |(_, node)| wanted(&node)))
     };
+    let is_hidden_above = |pin: Pin| pin.upper_claim().is_some_and(|claim| claim.scope == UpperScope::Hidden);
     deleted_files::may_be_in_any_pin(tree)
         || has(LINKED, |link| matches!(link.body, EntryKind::Pinned { .. }))
         || has(REMOVED, |item| item.terms.remnant.is_some())
+        || PinReader::new(tree.0.clone()).iter().any(|pin| pin.map_or(true, is_hidden_above))
 }
 
 /// The restricted items of Removed that were unpinned, with their entries. An export has none of them.

@@ -401,9 +401,9 @@ impl Tree {
             && !self.any_user(pin, |path| Ok(!readers::is_common(self.access(&path)?.as_ref())))?)
     }
 
-    /// Whether a pin is there only for files, and one of them is an added entry that has not been removed.
+    /// Whether a pin is there only for files and an upper cluster, and one of them is an added entry that has not been removed.
     pub fn is_listed_entry(&self, pin: &Pin) -> Result<bool> {
-        Ok((pin.is_only_filed() || pin.is_only_replaced())
+        Ok((!pin.has_own_pin() && pin.requests.is_empty() || pin.is_only_replaced())
             && self.any_added(&pin.cid, |path, _| Ok(path.area() == ROOT))?)
     }
 

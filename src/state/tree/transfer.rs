@@ -276,7 +276,7 @@ impl Tree {
     /// An export has no claims of restricted entries, which would come back as plain pins that everybody sees.
     ///
     /// It has no hidden upper pin that an entry covers either. Such a pin would hide the CID from the user who restores that
-    /// entry, and the upper cluster makes it again.
+    /// entry, and the upper cluster makes it again. The line keeps the key, for a pin that has been made again already.
     fn without_hidden_claims(&self, mut pin: Pin) -> Result<Pin> {
         let is_whole =
             |path: NodePath| Ok([ROOT, REMOVED].contains(&path.area()) && path.has_all_of(&pin.cid));
@@ -284,7 +284,6 @@ impl Tree {
             && pin.requests.is_empty()
             && self.any_user(&pin.cid, is_whole)?
         {
-            pin.set_upper_claim(None);
             pin.only_requested = true;
         }
         for claim in Vec::from_iter(pin.replacements().filter(|claim| !claim.is_hidden)) {

@@ -870,11 +870,50 @@ fn an_upper_unpin_frees_a_pin_from_before_the_upgrade_but_no_later_pin_of_the_lo
     support::files::becomes(true, || below.log().contains("the cluster version is now"));
     below.wait_rounds("cluster-version", 1);
     below.does(&["pin", "add", "--wait", later]);
-    top.runs(&format!("sync; recover {earlier}; pin add --wait {later}; pin rm {later}; pin rm {earlier}"));
+    top.ctl(&["sync"]);
+    top.does(&["recover", earlier]);
+    top.wait_status(earlier, "pinned", 1);
+    below.runs(&format!("pin add {earlier}; pin rm {earlier}; pin ls {earlier}"));
+    top.runs(&format!("pin add --wait {later}; pin rm {later}; pin rm {earlier}"));
     support::files::becomes(vec![later], || below.pinned_cids());
     support::files::becomes(Value::Null, || {
         below.json("GET", &format!("/allocations/{later}"))["metadata"].clone()
     });
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upload_below_is_recursive_beside_a_direct_upper_pin() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let local = lower.local("album", &[("photo", "a photo")]);
+    let album = below.does(&["add", "-Q", "--no-pin", &local]);
+    top.does(&["pin", "add", "--wait", "--mode", "direct", &album]);
+    below.runs(&format!("add --wait --expire-in 1h {local}; ipfs gc"));
+    assert_eq!(top.does(&["cat", &format!("{album}/photo")]), "a photo");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_pinning_service_and_updates_below_are_about_the_added_file() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below, next) = (&upper.peers[0], &lower.peers[0], "bafkqaatine");
+    let ask = |method, path: &str| {
+        support::http::send(below.pinning(), method, path, &[], None).expect("an answer")
+    };
+    let [deleted, updated] = ["deleted", "updated"].map(|name| below.add_bytes(name, name, &["--wait"]));
+    top.runs(&format!("pin add --wait {deleted}; pin add --wait {updated}"));
+    assert!(ask("GET", "/pins?name=deleted").text().contains(&deleted));
+    assert_eq!(ask("DELETE", &format!("/pins/{deleted}")).status, 202);
+    below.does(&["pin", "update", &updated, next]);
+    assert_eq!(below.json("GET", &format!("/allocations/{next}"))["name"], "updated");
+    assert_eq!(below.names("/"), ["updated"]);
+    top.ctl(&["sync"]);
+    for cid in [&deleted, &updated] {
+        assert_eq!(says(top, cid, "upper0").0, "pinned");
+    }
 }
 
 #[test]

@@ -3,8 +3,10 @@
 use super::ended_marks::{assert_withheld, public_board};
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
+use crate::support::http::send;
 use crate::support::logins::{opened, Login};
 use crate::support::proxied::{behind, proxy_of};
+use serde_json::Value;
 
 fn above(board: &Peer) -> Cluster {
     Cluster::with(1, |_, config| behind(config, &[proxy_of(board)]))
@@ -117,4 +119,87 @@ fn a_private_file_keeps_its_readers_even_when_it_is_gone_or_restored() {
     }
     upper.peers[0].does(&["pin", "rm", &gone]);
     becomes(false, || board.pinned_cids().contains(&gone));
+}
+
+fn cid_at(board: &Peer, path: &str) -> String {
+    let answer = send(board.proxy(), "POST", &format!("/api/v0/files/stat?arg=/{path}"), &[], None);
+    let stat: Value = serde_json::from_slice(&answer.expect("an answer").body).expect("JSON");
+    stat["Hash"].as_str().expect("a CID").to_owned()
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_that_has_no_pin_opens_and_publishes_none_of_its_files() {
+    let (lower, stranger) = public_board("--all");
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    let tim = board.add_user("tim", &["--role", "admin"]);
+    board.runs("mkdir Ann; access Ann --owner ann; mkdir Ann/tax; mkdir old");
+    let files = [board.put("Ann/tax/return", "private"), board.put("old/draft", "removed")];
+    let folders = ["Ann/tax", "", "old"].map(|path| cid_at(board, path));
+    board.runs("rm old");
+    for folder in &folders {
+        pin_above(&upper, folder);
+    }
+    assert!(!reads(&tim, board, &format!("{}/return", folders[0])));
+    assert!(!reads(&tim, board, &format!("{}/Ann/tax/return", folders[1])));
+    for file in &files {
+        assert_withheld(board, &stranger, file, file);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_file_in_a_private_folder_is_hidden_again_when_its_own_pin_ends() {
+    let lower = opened();
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    let [_, tim] = add_admins(board);
+    board.does(&[
+        "add",
+        "--wait",
+        "--into",
+        "Ann",
+        &lower.local("papers", &[("a", "first"), ("b", "second")]),
+    ]);
+    let inner = cid_at(board, "Ann/papers/a");
+    board.does(&["pin", "add", &inner]);
+    pin_above(&upper, &inner);
+    board.does(&["pin", "rm", &inner]);
+    assert!(!reads(&tim, board, &inner));
+
+    // The manual's way to have a pin judged again.
+    board.runs(&format!("access Ann --everyone; pin rm {inner}"));
+    upper.peers[0].ctl(&["sync"]);
+    upper.peers[0].does(&["recover", &inner]);
+    board.wait_status(&inner, "pinned", 1);
+    assert!(reads(&tim, board, &inner));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_hides_what_the_upper_cluster_has_pinned_again_already() {
+    let lower = opened();
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    add_admins(board);
+    let local = lower.local("papers", &[("kept", "still there"), ("gone", "deleted")]);
+    let papers = board.does(&["add", "-Q", "--wait", "--into", "Ann", &local]);
+    let (gone, written) = (cid_at(board, "Ann/papers/gone"), board.put("Ann/written", "a written file"));
+    for cid in [&papers, &written] {
+        pin_above(&upper, cid);
+    }
+    board.runs("rm Ann/papers/gone; removed --forget Ann/papers/gone");
+    becomes(3, || board.lines("/allocations?tree=true").len());
+    let backup = lower.path("backup");
+    board.does(&["backup", "--content", backup.to_str().unwrap()]);
+
+    let restored = opened();
+    let (board, upper) = (&restored.peers[0], above(&restored.peers[0]));
+    for cid in [&papers, &written] {
+        upper.peers[0].does(&["pin", "add", "--no-status", cid]);
+        becomes(true, || board.pinned_cids().contains(cid));
+    }
+    board.does(&["restore", backup.to_str().unwrap()]);
+    let kim = board.add_user("kim", &["--role", "admin"]);
+    for cid in [&papers, &written, &gone] {
+        assert_eq!(kim.status(board.gateway(), &format!("GET /ipfs/{cid}")), 403, "{cid}");
+    }
 }

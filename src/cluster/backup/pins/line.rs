@@ -12,6 +12,7 @@ use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, WITHHELD};
 use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid};
+use pinfold_state::upper_pins::{UpperClaim, UpperScope};
 use pinfold_state::{transfer, version, Pin, PinMode};
 use serde::Deserialize;
 use serde_json::Value;
@@ -39,6 +40,8 @@ pub(super) struct PendingLine {
     pub may_mark: bool,
     /// Whether it needs a private mark if the backup lacks its private files.
     pub was_withheld: bool,
+    /// What the claim of an upper cluster on its CID showed.
+    pub upper_scope: Option<UpperScope>,
     /// Whether `pin` has the holders that were chosen here.
     pub is_placed: bool,
     /// Whether too few boards have room for it.
@@ -178,6 +181,11 @@ impl PinRestore {
             _ => transfer::read_object(None, text)?.ok_or_else(not_a_pin)?,
         };
         let (mut pin, now, tree) = (Pin::from_json(&json)?, Timestamp::now(), self.service.local.tree());
+        let upper_scope = UpperClaim::in_metadata(&pin.metadata).map(|claim| claim.scope);
+        if json.only_requested {
+            pin.set_upper_claim(None);
+        }
+        let is_upper_pin = pin.upper_pin().is_some();
         if self.rules.provisional {
             pin = Pin { replication_min: 1, replication_max: 1, ..Pin::new(pin.cid, now) };
             pin.expire_at = now.plus(PROVISIONAL_FOR);
@@ -216,7 +224,10 @@ impl PinRestore {
             request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
         }
         // A claim shows nothing, so any admin may continue it.
-        if !(is_restored && self.rules.restore.is_some() && (is_for_files || self.rules.provisional)) {
+        let is_continued =
+            is_restored && self.rules.restore.is_some() && (is_for_files || self.rules.provisional);
+        let is_there = is_upper_pin && existing.as_ref().is_some_and(|old| old.upper_claim().is_some());
+        if !is_continued && !is_there {
             self.files.check_cid(&pin.cid)?;
         }
         let awaits_requests = json.only_requested && self.rules.requests && !pin.requests.is_empty();
@@ -226,6 +237,7 @@ impl PinRestore {
         // successor.
         let was_withheld = was_withheld(text)
             && replaced_by.is_none()
+            && !pin.is_unshared_upper_pin()
             && self.rules.restore.is_some()
             && tree.speaks(version::HIDDEN_FILES)?;
         Ok(PendingLine {
@@ -242,6 +254,7 @@ impl PinRestore {
             is_for_files,
             may_mark,
             was_withheld,
+            upper_scope,
             is_placed: false,
             is_short: false,
             stored,

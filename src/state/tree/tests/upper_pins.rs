@@ -5,7 +5,7 @@ use crate::public::PublicChange;
 use crate::replacement::{ReplacePin, ReplacedClaim};
 use crate::store::Table;
 use crate::tree::publicity::is_public;
-use crate::upper_pins::{has_upper_claim, needs_date, UpperPinChange, UpperScope};
+use crate::upper_pins::{needs_date, UpperPinChange, UpperScope};
 use crate::{version, PinMode, PinRequest, RaiseVersion, RequestChange, RequestId};
 use pinfold_base::types::PublicScope;
 
@@ -93,6 +93,23 @@ fn the_upper_pin_outlasts_every_end_of_the_own_pin_and_takes_nothing_from_it() {
 }
 
 #[test]
+fn the_own_pin_sets_the_number_of_copies_only_while_it_lasts() {
+    let with_copies = |pin: Pin, copies| Pin { replication_min: copies, replication_max: copies, ..pin };
+    for (own_copies, is_upper_first) in [(1, false), (1, true), (3, false), (3, true)] {
+        for (ending, left) in [(end_upper("a"), own_copies), (Command::Pin(PinChange::Remove(cid("a"))), 2)] {
+            let (mut world, mut upper) = (world(), with_copies(pin("a"), 2));
+            upper.make_upper_pin(UpperScope::Open);
+            let mut pins = vec![with_copies(own(), own_copies), upper];
+            pins.rotate_left(is_upper_first.into());
+            world.pin(PinChange::Claim(pins));
+            assert_eq!(record(&world, "a").replication_max, own_copies);
+            world.command(ending).expect("accepted");
+            assert_eq!(record(&world, "a").replication_max, left);
+        }
+    }
+}
+
+#[test]
 fn an_unpin_here_ends_the_upper_pin_last() {
     let mut world = world();
     world.pin(upper(UpperScope::Open));
@@ -158,10 +175,76 @@ fn only_bare_pins_from_before_the_upgrade_count_as_upper_ones() {
     }
     world.pin(PinChange::Claim(vec![Pin::new(cid("later"), Timestamp::from_secs(20))]));
     for (content, is_upper) in [("bare", true), ("named", false), ("later", false)] {
-        assert_eq!(has_upper_claim(&world.tree, &record(&world, content)), Ok(is_upper), "{content}");
         assert_eq!(world.command(end_upper(content)).is_ok(), is_upper, "{content}");
         assert_eq!(world.has(content), !is_upper, "{content}");
     }
     assert_eq!(world.tree.0.get(Table::Meta, b"upper-pins-since"), Ok(Some(vec![23, 20])));
     assert_eq!(Command::UpperPin(UpperPinChange::Since(10)).encode(), [23, 0, 1, 20]);
+}
+
+/// The claims that a CID should have.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Expected {
+    own: bool,
+    upper: bool,
+    request: bool,
+    file: bool,
+}
+
+impl Expected {
+    /// Makes or ends one claim, or unpins.
+    fn step(&mut self, world: &mut World, step: usize) {
+        let end_request = RequestChange::End(RequestId { cid: cid("a"), id: 7 });
+        let (claim, command) = match step {
+            0 if self.own => (&mut self.own, Command::Pin(PinChange::Expire(cid("a"), EXPIRY))),
+            0 => (&mut self.own, Command::Pin(PinChange::Put(Box::new(own())))),
+            1 if self.upper => (&mut self.upper, end_upper("a")),
+            1 => (&mut self.upper, Command::Pin(upper(UpperScope::Hidden))),
+            2 if self.request => (&mut self.request, Command::Request(end_request)),
+            2 => (&mut self.request, request()),
+            3 if std::mem::take(&mut self.file) => return world.delete(20),
+            3 => {
+                self.file = true;
+                return world.apply([keep("a"), file(20, ROOT, "a", "a")]);
+            }
+            _ => {
+                let has_others = self.own || self.request;
+                let answer = world.command(Command::Pin(PinChange::Remove(cid("a"))));
+                assert_eq!(answer.is_ok(), has_others || self.upper);
+                (self.own, self.request, self.upper) = (false, false, self.upper && has_others);
+                return;
+            }
+        };
+        *claim = !*claim;
+        world.command(command).expect("accepted");
+    }
+}
+
+#[test]
+fn in_every_short_history_a_step_changes_only_its_own_claim() {
+    const STEPS: usize = 5;
+    const LENGTH: u32 = 4;
+    for history in 0..STEPS.pow(LENGTH) {
+        let steps = Vec::from_iter((0..LENGTH).map(|at| history / STEPS.pow(at) % STEPS));
+        let (mut world, mut expected) = (world(), Expected::default());
+        for step in &steps {
+            expected.step(&mut world, *step);
+            assert_eq!(world.has("a"), expected != Expected::default(), "{steps:?}");
+            if !world.has("a") {
+                continue;
+            }
+            let pin = record(&world, "a");
+            let found = Expected {
+                own: pin.has_own_pin(),
+                upper: pin.upper_claim().is_some(),
+                request: !pin.requests.is_empty(),
+                file: world.tree.needs(&pin.cid).expect("readable"),
+            };
+            assert_eq!(found, expected, "{steps:?}");
+            let is_open = expected.own || expected.request || expected.file;
+            assert_eq!(world.tree.shows(&pin, &Viewer::Other), Ok(is_open), "{steps:?}");
+            assert_eq!(is_shared(&world, PublicScope::All), is_open, "{steps:?}");
+            assert_eq!(is_shared(&world, PublicScope::Marked), expected.own, "{steps:?}");
+        }
+    }
 }
