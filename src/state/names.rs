@@ -11,6 +11,7 @@ use super::requests::{add, end, PinRequest, RequestId, MAX_REQUEST_METADATA};
 use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::Lookup as _;
 use super::types::Event;
+use super::version;
 use crate::store::record::{self, Blob};
 use crate::store::{StateStore, Table};
 use pinfold_base::clock::Timestamp;
@@ -105,6 +106,9 @@ fn set_aside(txn: &mut Transaction, old: &RequestId, by: &PinRequest, adopted: u
     if old.id == 0 {
         if pin.only_requested || pin.name != by.name {
             return Err(gone());
+        }
+        if txn.speaks(version::UPPER_PINS)? {
+            pin.set_upper_claim(None);
         }
         pin.only_requested = true;
         pin.expire_at = Timestamp::ZERO;

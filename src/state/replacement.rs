@@ -232,7 +232,7 @@ impl Pin {
     pub fn formerly_followed(&self) -> Option<&String> {
         self.requests
             .iter()
-            .filter(|request| self.only_requested && request.successor().is_some())
+            .filter(|request| !self.has_own_pin() && request.successor().is_some())
             .find_map(|request| request.metadata.get(FOLLOW_KEY))
     }
 

@@ -113,7 +113,7 @@ impl Pin {
 }
 
 impl Tree {
-    /// A record as it would be without its upper pin, if a common added entry or a request would then give it a name.
+    /// A record as it would be without its upper pin, if a common added entry, a request or a replaced pin would then name it.
     pub fn without_upper_pin(&self, mut pin: Pin) -> Result<Pin> {
         if pin.upper_pin().is_none() {
             return Ok(pin);
@@ -132,6 +132,7 @@ impl Tree {
             (pin.name, pin.metadata, pin.only_requested) =
                 (request.name.clone(), request.metadata.clone(), true);
         }
+        pin.only_requested |= !pin.requests.is_empty() && pin.replacements().count() == pin.requests.len();
         pin.set_mark(mark);
         Ok(pin)
     }
@@ -161,12 +162,12 @@ pub fn needs_date(state: &impl Lookup) -> Result<bool> {
 
 /// Whether a plain pin looks like an upper one, and dates from before those were recorded. An upper pin of its CID takes it
 /// over, since otherwise no upper unpin would free it.
-fn is_unrecorded(state: &impl Lookup, pin: &Pin) -> Result<bool> {
+pub fn is_unrecorded(state: &impl Lookup, pin: &Pin) -> Result<bool> {
     let is_bare = !pin.only_requested
         && pin.name.is_empty()
         && pin.expire_at.is_zero()
         && pin.metadata.keys().all(|key| key == PUBLIC_KEY || key == SUCCEEDS_KEY);
-    Ok(is_bare && since(state)?.is_some_and(|since| pin.timestamp.secs < since))
+    Ok(is_bare && since(state)?.is_some_and(|since| pin.timestamp.secs <= since))
 }
 
 /// The claims on a CID, with an [unrecorded](is_unrecorded) pin as the upper claim.

@@ -9,7 +9,7 @@ pub const PUBLIC_KEY: &str = "pinfold.public";
 pub const FOLLOW_KEY: &str = "pinfold.follow";
 /// The metadata key of a replaced pin that names its successor.
 pub const REPLACED_BY_KEY: &str = "pinfold.replaced-by";
-/// The metadata key of an update's source, if that had added entries besides its plain pin.
+/// The metadata key of an update's source, if that had added entries or an upper claim besides its plain pin.
 pub const SUCCEEDS_KEY: &str = "pinfold.succeeds-pin";
 
 /// What a board shares.

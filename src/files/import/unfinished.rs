@@ -308,6 +308,7 @@ impl Files {
                 self.push(&mut batch, noting.into_iter().chain([release]).collect()).await?;
             }
         }
+        self.hide_restored_upper_claims().await?;
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
         self.commit(batch.take()).await?;
         // This run has ended. The other stays listed as unfinished, until a later run ends it or it expires.

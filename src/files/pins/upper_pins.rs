@@ -6,13 +6,14 @@ use crate::compat::upper_pins as compat;
 use crate::rights::access::forms_of;
 use crate::Files;
 use cid::Cid;
+use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::publicity::is_shared_with_all;
-use pinfold_state::tree::{split_folders, Lookup as _, StoredCid, Viewer};
-use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
+use pinfold_state::tree::{split_folders, Lookup as _, RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::upper_pins::{is_unrecorded, UpperPinChange, UpperScope};
 use pinfold_state::{version, Command, Pin, PinMode};
 use std::time::Duration;
 
@@ -32,13 +33,25 @@ impl Files {
         self.service.local.cluster_version() >= version::UPPER_PINS
     }
 
-    /// An upper pin of an earlier release does not count, so that the upper cluster makes it again.
+    /// An upper pin of an earlier release does not count, so that the upper cluster makes it again. It does while the disk
+    /// has no room for that.
     pub fn has_upper_claim(&self, pin: &Pin) -> bool {
-        if self.records_upper_claims() {
-            pin.upper_claim().is_some()
-        } else {
-            compat::suits_upper_cluster(pin)
+        if !self.records_upper_claims() {
+            return compat::suits_upper_cluster(pin);
         }
+        pin.upper_claim().is_some()
+            || self.tree.0.full().is_some() && is_unrecorded(&self.tree, pin) == Ok(true)
+    }
+
+    /// Whether an upper pin shows a CID that `--all` does not share. Blocks.
+    pub(crate) fn has_withheld_upper_pin(&self, cid: &Cid) -> Result<bool> {
+        for form in forms_of(cid) {
+            let pin = self.service.local.find(&form)?.filter(Pin::is_unshared_upper_pin);
+            if !pin.map_or(Ok(true), |pin| is_shared_with_all(&pin, &self.tree))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Makes the claim of an upper cluster, unless it exists. Of `wanted`, only the mode and the source of an update count.
@@ -50,12 +63,13 @@ impl Files {
         local.catch_up().await?;
         let mut options = PinOptions { mode: wanted.mode, ..PinOptions::default() };
         self.check_pinning(cid, &options).await?;
-        let record = local.find(&cid)?;
+        let (record, mut is_kept) = (local.find(&cid)?, false);
         if let Some(record) = &record {
             let is_deep_enough = record.mode == PinMode::Recursive || wanted.mode == PinMode::Direct;
             if is_deep_enough && self.has_upper_claim(record) {
                 return Ok(false);
             }
+            is_kept = is_deep_enough && is_unrecorded(&self.tree, record)?;
             // A CID has one record, with one mode.
             options.mode = if is_deep_enough { record.mode } else { wanted.mode };
         }
@@ -71,8 +85,33 @@ impl Files {
             Some(own) if own.has_own_pin() => pin.allocations.clone_from(&own.allocations),
             _ => pin = pins.placed(pin, record.as_ref(), &preferred).await?,
         }
-        pin.make_upper_pin(self.upper_scope(cid, pin.mode).await?);
-        pins.commit(pin).await.map(|_| true)
+        pin.make_upper_pin(self.upper_scope(cid).await?);
+        match pins.commit(pin).await {
+            // The leader has no room to record it.
+            Err(error) if error.kind() == Kind::Full && is_kept => Ok(false),
+            made => made.map(|_| true),
+        }
+    }
+
+    /// Hides the upper claims on files that a restore has brought back into restricted folders.
+    #[boxed]
+    pub(crate) async fn hide_restored_upper_claims(&self) -> Result<()> {
+        if !self.records_upper_claims() || !self.tree.hides_restored()? {
+            return Ok(());
+        }
+        let reader = self.service.view(Principal::admin(Viewer::Other));
+        let restricted = move |mut pins: Vec<Pin>| {
+            pins.retain(|pin| pin.upper_claim().is_some_and(|claim| claim.scope != UpperScope::Hidden));
+            let judged = pins.iter().map(|pin| Ok(reader.is_restricted_root(&pin.cid)?.then_some(pin.cid)));
+            judged.filter_map(Result::transpose).collect::<Result<Vec<Cid>>>()
+        };
+        let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, restricted);
+        while let Some(cids) = pages.try_next().await? {
+            for cid in cids? {
+                self.narrow_upper_claim(cid, UpperScope::Hidden).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Gives an existing upper claim the scope that a backup has saved, if that shows less. The upper cluster may have
@@ -88,7 +127,7 @@ impl Files {
         self.service.pins.commit(pin).await.map(drop)
     }
 
-    async fn upper_scope(&self, cid: Cid, mode: PinMode) -> Result<UpperScope> {
+    async fn upper_scope(&self, cid: Cid) -> Result<UpperScope> {
         let (outsider, reader) =
             (self.service.outsider(), self.service.view(Principal::admin(Viewer::Other)));
         let (files, other) = (outsider.clone(), reader.clone());
@@ -97,14 +136,14 @@ impl Files {
         })
         .await?;
         // An outsider is refused all that a reader is, so most pins need only one search.
-        if !is_withheld && !is_restricted && !outsider.refuses_links(cid, mode).await? {
+        if !is_withheld && !is_restricted && !outsider.refuses_links(cid).await? {
             return Ok(UpperScope::Open);
         }
         // An upper peer on another machine must be able to read what it has pinned, and could read that already.
         let is_hidden = self.principal.viewer == Viewer::Board
             && (is_restricted
                 || is_forbidden(reader.check_content(cid).await)?
-                || reader.refuses_links(cid, mode).await?);
+                || reader.refuses_links(cid).await?);
         Ok(if is_hidden { UpperScope::Hidden } else { UpperScope::Unshared })
     }
 
@@ -138,13 +177,10 @@ impl Files {
         Ok(is_inner && !self.not_in_visible_files([*cid.hash()].into())?.is_empty())
     }
 
-    /// Whether a pin would reach what this viewer may not have, as far as this board stores its folders. If that takes too
-    /// long to tell, it does in a cluster that has anything to hide.
-    async fn refuses_links(&self, cid: Cid, mode: PinMode) -> Result<bool> {
-        if mode == PinMode::Direct {
-            return Ok(false);
-        }
-        match runtime::timeout(SEARCH_TIMEOUT, "the links", self.check_linked(cid, false)).await {
+    /// Whether a CID links to what this viewer may not have, as far as the boards store its folders. That also counts for a
+    /// direct pin, whose block lists names. If it cannot be told in time, it does in a cluster that has anything to hide.
+    async fn refuses_links(&self, cid: Cid) -> Result<bool> {
+        match runtime::timeout(SEARCH_TIMEOUT, "the links", self.check_linked(cid, true)).await {
             Err(error) if error.kind() != Kind::Forbidden => {
                 log::debug!(target: "cluster", "cannot tell what the upper pin of {cid} links to: {error}");
                 let files = self.clone();

@@ -89,8 +89,10 @@ impl<'b> EntryWalk<'b> {
 impl Files {
     /// Whether a CID is that of a private file or folder, and the caller has not uploaded it lately. Blocks.
     pub(crate) fn is_suspect(&self, cid: &Cid) -> Result<bool> {
-        let is_unpublished =
-            self.hides_unpublished && (self.is_only_removed(cid)? || self.is_marked_private(cid)?);
+        let is_unpublished = self.hides_unpublished
+            && (self.is_only_removed(cid)?
+                || self.is_marked_private(cid)?
+                || self.has_withheld_upper_pin(cid)?);
         let is_empty =
             || self.tree.any_user(cid, |path| Ok(path.node.size == 0 && path.node.cid() == Some(*cid)));
         Ok((is_unpublished || self.hides_linked_pin(cid)? || self.needs_search(cid)?)

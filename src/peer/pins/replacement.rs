@@ -146,7 +146,9 @@ impl PinService {
             self.local.find(&claim.id.cid)?.filter(|pin| pin.replacements().any(|known| known == *claim));
         let Some(pin) = pin else { return Ok(()) };
         let Some(name) = pin.formerly_followed().cloned() else { return self.release(claim.id).await };
-        let mut pin = Pin { requests: Vec::new(), ..pin.without_replacements() };
+        // The options come from the claim, even if an upper pin has the record meanwhile.
+        let mut pin =
+            Pin { requests: Vec::new(), ..Pin { only_requested: true, ..pin }.without_replacements() };
         pin.metadata.insert(FOLLOW_KEY.to_owned(), name);
         self.commit(pin).await?;
         match self.release(claim.id).await {
@@ -210,7 +212,7 @@ impl PinService {
             if self
                 .local
                 .find(&claim.id.cid)?
-                .is_some_and(|old| old.only_requested && old.requests.len() == 1)
+                .is_some_and(|old| !old.has_own_pin() && old.requests.len() == 1)
             {
                 self.bypass(&claim.id.cid).await?;
             }

@@ -48,7 +48,7 @@ impl PinService {
             // gone, the first attempt has replaced it.
             let exists = |pin: Pin| {
                 if old.id == 0 {
-                    !pin.only_requested
+                    pin.has_own_pin()
                 } else {
                     pin.requests.iter().any(|known| known.id == old.id)
                 }

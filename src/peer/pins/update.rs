@@ -14,7 +14,8 @@ use pinfold_state::tree::publicity::has_public_claim;
 use pinfold_state::tree::{direct_pins, live_mark, Tree, Viewer, ROOT};
 use pinfold_state::{ClaimShares, Pin};
 
-/// Whether `pin` was made from the plain pin of `source`, so that a repeated update must spare its added entries.
+/// Whether `pin` was made from the plain pin of `source`, so that a repeated update must spare its added entries and
+/// its upper pin.
 pub fn succeeds_plain_pin(pin: &Pin, source: Cid) -> bool {
     pin.metadata.get(SUCCEEDS_KEY) == Some(&source.to_string())
 }
@@ -69,8 +70,8 @@ impl PinService {
                 return Ok(Pin { requests: Vec::new(), ..pin });
             }
         }
-        let spares_entries =
-            is_repeated || record.has_own_pin() && tree.any_added(&source, |_, _| Ok(true))?;
+        let has_more = record.upper_claim().is_some() || tree.any_added(&source, |_, _| Ok(true))?;
+        let spares_entries = is_repeated || record.has_own_pin() && has_more;
         let record = tree.without_upper_pin(record)?;
         let record = if record.is_only_replaced() { record.without_replacements() } else { record };
         let mut pin = Pin {

@@ -861,14 +861,14 @@ fn an_upper_unpin_frees_a_pin_from_before_the_upgrade_but_no_later_pin_of_the_lo
     let upper = Cluster::with(1, |_, config| behind(config, &[proxy_of(&below)]));
     let (top, earlier, later) = (&upper.peers[0], "bafkqaatine", "bafkqaatinm");
     top.does(&["pin", "add", "--wait", earlier]);
-    // Pins have their time in whole seconds.
-    let second = || pinfold_base::clock::Timestamp::now().secs;
-    let pinned = second();
-    support::files::becomes(true, || second() > pinned);
     below.stop();
     below.start_as(&support::executable::executable(), &["daemon"]);
     support::files::becomes(true, || below.log().contains("the cluster version is now"));
     below.wait_rounds("cluster-version", 1);
+    // Pins have their time in whole seconds.
+    let second = || pinfold_base::clock::Timestamp::now().secs;
+    let upgraded = second();
+    support::files::becomes(true, || second() > upgraded);
     below.does(&["pin", "add", "--wait", later]);
     top.ctl(&["sync"]);
     top.does(&["recover", earlier]);
@@ -913,6 +913,36 @@ fn the_pinning_service_and_updates_below_are_about_the_added_file() {
     top.ctl(&["sync"]);
     for cid in [&deleted, &updated] {
         assert_eq!(says(top, cid, "upper0").0, "pinned");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn repeating_a_replacement_below_changes_neither_the_upper_pin_nor_the_successor() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below) = (&upper.peers[0], &lower.peers[0]);
+    let record = |cid: &str| below.json("GET", &format!("/allocations/{cid}"));
+    let [updated, replaced, pending] = ["updated", "replaced", "pending"].map(|name| {
+        let cid = below.add_bytes(name, name, &["--no-pin"]);
+        below.does(&["pin", "add", "--name", name, &cid]);
+        top.does(&["pin", "add", "--wait", &cid]);
+        cid
+    });
+    let (next, dead) = ("bafkqaatine", [cid_of(1), cid_of(2)]);
+    let request = serde_json::json!({ "cid": "bafkqaatinm" }).to_string();
+    for successor in &dead {
+        for (old, new) in [(&updated, next), (&pending, successor)] {
+            let update = format!("/api/v0/pin/update?arg={old}&arg={new}");
+            assert_eq!(support::http::send(below.proxy(), "POST", &update, &[], None).unwrap().status, 200);
+        }
+        let replace = format!("/pins/{replaced}");
+        support::http::send(below.pinning(), "POST", &replace, &[], Some(request.as_bytes())).unwrap();
+        assert_eq!([&record(next)["name"], &record(successor)["name"]], ["updated", "pending"]);
+        for old in [&updated, &replaced] {
+            support::files::becomes(Value::Null, || record(old)["requests"].clone());
+            assert_eq!(record(old)["metadata"]["pinfold.upper-pin"], "open");
+        }
     }
 }
 

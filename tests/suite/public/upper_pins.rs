@@ -4,7 +4,7 @@ use super::ended_marks::{assert_withheld, public_board};
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
-use crate::support::logins::{opened, Login};
+use crate::support::logins::{open_to_users, opened, Login};
 use crate::support::proxied::{behind, proxy_of};
 use serde_json::Value;
 
@@ -135,8 +135,11 @@ fn a_folder_that_has_no_pin_opens_and_publishes_none_of_its_files() {
     let tim = board.add_user("tim", &["--role", "admin"]);
     board.runs("mkdir Ann; access Ann --owner ann; mkdir Ann/tax; mkdir old");
     let files = [board.put("Ann/tax/return", "private"), board.put("old/draft", "removed")];
+    pin_above(&upper, &files[1]);
     let folders = ["Ann/tax", "", "old"].map(|path| cid_at(board, path));
     board.runs("rm old");
+    upper.peers[0].does(&["pin", "add", "--wait", "--mode", "direct", &folders[0]]);
+    assert_withheld(board, &stranger, &folders[0], "the names of the files");
     for folder in &folders {
         pin_above(&upper, folder);
     }
@@ -202,4 +205,36 @@ fn a_restore_hides_what_the_upper_cluster_has_pinned_again_already() {
     for cid in [&papers, &written, &gone] {
         assert_eq!(kim.status(board.gateway(), &format!("GET /ipfs/{cid}")), 403, "{cid}");
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_whose_block_is_on_another_board_opens_none_of_its_files() {
+    let lower = Cluster::with(2, |_, config| open_to_users(config));
+    let (board, other, upper) = (&lower.peers[0], &lower.peers[1], above(&lower.peers[0]));
+    let [_, tim] = add_admins(other);
+    other.put("Ann/return", "private");
+    let folder = cid_at(other, "Ann");
+    pin_above(&upper, &folder);
+    assert_eq!(tim.status(board.gateway(), &format!("GET /ipfs/{folder}/return")), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_backup_from_before_the_upper_pin_keeps_its_file_private() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let ann = board.add_user("ann", &["--role", "admin"]);
+    let cid = board.put("ann/diary", "a diary");
+    let backup = lower.path("backup");
+    let backup = backup.to_str().unwrap();
+    board.does(&["backup", "--content", backup]);
+
+    let restored = opened();
+    let (board, upper) = (&restored.peers[0], above(&restored.peers[0]));
+    upper.peers[0].does(&["pin", "add", "--no-status", &cid]);
+    becomes(true, || board.pinned_cids().contains(&cid));
+    board.does(&["restore", backup]);
+    let kim = board.add_user("kim", &["--role", "admin"]);
+    assert_eq!((reads(&ann, board, &cid), reads(&kim, board, &cid)), (true, false));
 }

@@ -224,8 +224,12 @@ impl PinRestore {
             request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
         }
         // A claim shows nothing, so any admin may continue it.
-        let is_continued =
-            is_restored && self.rules.restore.is_some() && (is_for_files || self.rules.provisional);
+        let is_hidden_above =
+            existing.as_ref().is_some_and(|old| old.upper_pin() == Some(UpperScope::Hidden))
+                && !tree.needs(&pin.cid)?;
+        let is_continued = (is_restored || is_hidden_above)
+            && self.rules.restore.is_some()
+            && (is_for_files || self.rules.provisional);
         let is_there = is_upper_pin && existing.as_ref().is_some_and(|old| old.upper_claim().is_some());
         if !is_continued && !is_there {
             self.files.check_cid(&pin.cid)?;

@@ -110,6 +110,18 @@ fn the_own_pin_sets_the_number_of_copies_only_while_it_lasts() {
 }
 
 #[test]
+fn the_earlier_version_of_a_followed_name_is_known_beside_an_upper_pin() {
+    let (mut world, name) = (world(), "/ipns/site".to_owned());
+    let metadata = [(pinfold_base::types::FOLLOW_KEY.to_owned(), name.clone())].into();
+    world.pin(PinChange::Claim(vec![Pin { metadata, ..pin("a") }, pin("b")]));
+    world.pin(upper(UpperScope::Open));
+    let claim = ReplacedClaim::Request(0);
+    let change = ReplacePin { old: cid("a"), claim, successor: cid("b"), request: None, id: 7, at: EXPIRY };
+    world.command(Command::Replace(change.into())).expect("accepted");
+    assert_eq!(record(&world, "a").formerly_followed(), Some(&name));
+}
+
+#[test]
 fn an_unpin_here_ends_the_upper_pin_last() {
     let mut world = world();
     world.pin(upper(UpperScope::Open));
