@@ -384,7 +384,10 @@ impl ReplacePin {
             ReplacedClaim::Pin => ended.retain(|request| request.successor().is_none()),
         }
         let mut former = Vec::new();
-        if matches!(self.claim, ReplacedClaim::Pin | ReplacedClaim::Request(0)) {
+        // An update may be a repetition, and so is never about an upper pin.
+        if self.claim == ReplacedClaim::Request(0)
+            || self.claim == ReplacedClaim::Pin && !claims.is_upper_pin()
+        {
             former.extend(FormerClaim::take_plain(claims));
         }
         for request in ended {

@@ -8,7 +8,7 @@ use futures::stream::BoxStream;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::boxed;
-use pinfold_base::{runtime, Error, Result};
+use pinfold_base::{runtime, Error, Kind, Result};
 use pinfold_state::roster::Token;
 use pinfold_state::tree::{
     deleted_files, hidden_garbage, publicity, unfinished_folders, EntryId, Lookup as _, NodePath, Op,
@@ -282,6 +282,13 @@ impl Files {
             self.mark_restored(marked).await?;
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 let is_needed = self.tree.needs(&cid)?;
+                match self.hide_restored_upper_claim(cid).await {
+                    // Discarding is a way to make room.
+                    Err(error) if error.kind() == Kind::Full && !is_complete => {
+                        log::warn!(target: "cluster", "the upper pin of {cid} still shows a restored private file: {error}");
+                    }
+                    hidden => hidden?,
+                }
                 // A run without content that ends by itself has hidden what it refused, and has stored nothing.
                 if (claim.bytes > 0 || !is_complete) && (is_partial || !is_needed) {
                     self.hide_left_out_files(cid, &mut batch).await?;
@@ -308,7 +315,6 @@ impl Files {
                 self.push(&mut batch, noting.into_iter().chain([release]).collect()).await?;
             }
         }
-        self.hide_restored_upper_claims().await?;
         batch.push([Op::Restore(RestoreStep::End(id))].into_iter().chain(needs_review.then_some(Op::Review)));
         self.commit(batch.take()).await?;
         // This run has ended. The other stays listed as unfinished, until a later run ends it or it expires.

@@ -11,7 +11,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PinType, FOLLOW_KEY, SUCCEEDS_KEY};
 use pinfold_state::tree::publicity::has_public_claim;
-use pinfold_state::tree::{direct_pins, live_mark, Tree, Viewer, ROOT};
+use pinfold_state::tree::{direct_pins, live_mark, Lookup as _, Tree, Viewer, ROOT};
 use pinfold_state::{ClaimShares, Pin};
 
 /// Whether `pin` was made from the plain pin of `source`, so that a repeated update must spare its added entries and
@@ -62,8 +62,13 @@ impl PinService {
         // The target has no pin that would show this mark.
         let inherits_mark = target.is_none() && tree.was_private_folder(&cid)?;
         let mark = if inherits_mark { Some(false) } else { mark };
-        let is_repeated =
-            !record.has_own_pin() && target.is_some_and(|target| succeeds_plain_pin(&target, source));
+        let is_successor = |target: Pin| {
+            let is_only_upper = record.upper_pin().is_some()
+                && record.requests.is_empty()
+                && tree.needs(&source) == Ok(false);
+            succeeds_plain_pin(&target, source) || is_only_upper && target.pin_update == Some(source)
+        };
+        let is_repeated = !record.has_own_pin() && target.is_some_and(is_successor);
         if is_repeated && options.name.is_empty() && options.expire_at.is_none() {
             // What is left of the source belongs to other claims.
             if let Some(pin) = self.local.find_plain(&cid)?.filter(|pin| !pin.only_requested) {

@@ -948,6 +948,25 @@ fn repeating_a_replacement_below_changes_neither_the_upper_pin_nor_the_successor
 
 #[test]
 #[ignore = "slow: CPU time"]
+fn repeating_an_update_below_spares_an_upper_pin_that_is_newer_than_the_update() {
+    let lower = leaf(1, "lower");
+    let upper = above(&[&lower]);
+    let (top, below, old, new) = (&upper.peers[0], &lower.peers[0], "bafkqaatine", "bafkqaatinm");
+    let record = |cid: &str| below.json("GET", &format!("/allocations/{cid}"));
+    let update = format!("/api/v0/pin/update?arg={old}&arg={new}");
+    let update =
+        || assert_eq!(support::http::send(below.proxy(), "POST", &update, &[], None).unwrap().status, 200);
+    below.does(&["pin", "add", "--name", "site", old]);
+    update();
+    support::files::becomes(404, || below.request("GET", &format!("/allocations/{old}")).unwrap().0);
+    top.does(&["pin", "add", "--wait", old]);
+    update();
+    assert_eq!(record(new)["name"], "site");
+    assert_eq!(record(old)["metadata"]["pinfold.upper-pin"], "open");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn an_upper_update_passes_on_no_public_mark() {
     let lower = leaf(1, "lower");
     let upper = above(&[&lower]);

@@ -238,3 +238,35 @@ fn a_backup_from_before_the_upper_pin_keeps_its_file_private() {
     let kim = board.add_user("kim", &["--role", "admin"]);
     assert_eq!((reads(&ann, board, &cid), reads(&kim, board, &cid)), (true, false));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_leaves_an_upper_pin_open_if_its_private_copy_was_there_all_along() {
+    let lower = opened();
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    let [_, tim] = add_admins(board);
+    let cid = upper.peers[0].add_bytes("leaflet", "from above", &["--wait"]);
+    board.add_bytes("leaflet", "from above", &["--wait", "--into", "Ann"]);
+    board.put("Ann/other", "deleted and restored");
+    let backup = lower.path("backup");
+    board.does(&["backup", "--content", backup.to_str().unwrap()]);
+    board.runs("rm Ann/other; removed --forget Ann/other");
+    board.does(&["restore", backup.to_str().unwrap()]);
+    assert!(reads(&tim, board, &cid));
+}
+
+#[test]
+#[ignore = "slow: waits for timeouts"]
+fn a_folder_whose_block_is_on_a_board_that_is_off_opens_none_of_its_files() {
+    let mut lower = Cluster::with(3, |_, config| open_to_users(config));
+    let upper = above(&lower.peers[0]);
+    let [_, tim] = add_admins(&lower.peers[2]);
+    lower.peers[2].put("Ann/return", "private");
+    let folder = cid_at(&lower.peers[2], "Ann");
+    lower.peers[2].stop();
+    becomes(true, || lower.peers[0].consensus().to_string().contains("silent_since"));
+    upper.peers[0].does(&["pin", "add", "--no-status", &folder]);
+    becomes(true, || lower.peers[0].pinned_cids().contains(&folder));
+    lower.peers[2].start(&["daemon"]);
+    assert_eq!(tim.status(lower.peers[0].gateway(), &format!("GET /ipfs/{folder}/return")), 403);
+}
