@@ -266,6 +266,13 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("end a restore")?;
         let is_complete = ending != Ending::Discarded;
+        match self.hide_restored_upper_claims(id).await {
+            // Discarding is a way to make room.
+            Err(error) if error.kind() == Kind::Full && !is_complete => {
+                log::warn!(target: "cluster", "an upper pin still shows a restored private file: {error}");
+            }
+            hidden => hidden?,
+        }
         let (mut after, mut batch, mut needs_review) = (None, OpBatch::default(), false);
         loop {
             let tree = self.tree.clone();
@@ -282,13 +289,6 @@ impl Files {
             self.mark_restored(marked).await?;
             for (cid, claim, is_partial) in page.into_iter().filter(|(_, claim, _)| claim.restore == id) {
                 let is_needed = self.tree.needs(&cid)?;
-                match self.hide_restored_upper_claim(cid).await {
-                    // Discarding is a way to make room.
-                    Err(error) if error.kind() == Kind::Full && !is_complete => {
-                        log::warn!(target: "cluster", "the upper pin of {cid} still shows a restored private file: {error}");
-                    }
-                    hidden => hidden?,
-                }
                 // A run without content that ends by itself has hidden what it refused, and has stored nothing.
                 if (claim.bytes > 0 || !is_complete) && (is_partial || !is_needed) {
                     self.hide_left_out_files(cid, &mut batch).await?;

@@ -6,13 +6,13 @@ use crate::compat::upper_pins as compat;
 use crate::rights::access::forms_of;
 use crate::Files;
 use cid::Cid;
+use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::publicity::is_shared_with_all;
-use pinfold_state::tree::{split_folders, Lookup as _, StoredCid, Viewer};
+use pinfold_state::tree::{split_folders, Lookup as _, RestoreId, RestoreLookup as _, StoredCid, Viewer};
 use pinfold_state::upper_pins::{is_unrecorded, UpperPinChange, UpperScope};
 use pinfold_state::{version, Command, Pin, PinMode};
 use std::time::Duration;
@@ -93,19 +93,46 @@ impl Files {
         }
     }
 
-    /// Hides the upper claim on a pin whose files a restore has brought back into a restricted folder.
+    /// Hides the upper claims on what a restore has brought back into restricted folders. Call it before that ends its claims.
     #[boxed]
-    pub(crate) async fn hide_restored_upper_claim(&self, cid: Cid) -> Result<()> {
-        if !self.records_upper_claims()
-            || self.service.local.find(&cid)?.is_none_or(|pin| pin.upper_claim().is_none())
-        {
+    pub(crate) async fn hide_restored_upper_claims(&self, restore: RestoreId) -> Result<()> {
+        if !self.records_upper_claims() || !self.tree.hides_restored()? {
             return Ok(());
         }
         let reader = self.service.view(Principal::admin(Viewer::Other));
-        if runtime::unblock(move || reader.is_restricted_root(&cid)).await? {
-            self.narrow_upper_claim(cid, UpperScope::Hidden).await?;
+        let restricted = move |pins: Vec<Pin>| {
+            let mut cids = Vec::new();
+            for pin in pins {
+                if pin.upper_claim().is_some_and(|claim| claim.scope != UpperScope::Hidden)
+                    && reader.is_restored_by(restore, &pin.cid)?
+                    && reader.is_restricted_root(&pin.cid)?
+                {
+                    cids.push(pin.cid);
+                }
+            }
+            Ok::<_, Error>(cids)
+        };
+        let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, restricted);
+        while let Some(cids) = pages.try_next().await? {
+            for cid in cids? {
+                self.narrow_upper_claim(cid, UpperScope::Hidden).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Whether a restore has a claim on a CID, or on a restricted folder that contains it. Blocks.
+    fn is_restored_by(&self, restore: RestoreId, cid: &Cid) -> Result<bool> {
+        let mut pins = Vec::from_iter(forms_of(cid));
+        for id in self.bundled_with(cid)? {
+            pins.extend(self.tree.node(id)?.and_then(|node| node.keeper).map(|keeper| keeper.0));
+        }
+        for pin in pins {
+            if self.tree.restore_claim(&pin)?.is_some_and(|claim| claim.restore == restore) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Gives an existing upper claim the scope that a backup has saved, if that shows less. The upper cluster may have
@@ -174,7 +201,7 @@ impl Files {
     /// Whether a CID links to what this viewer may not have, as far as the boards store its folders. That also counts for a
     /// direct pin, whose block lists names. If it cannot be told in time, it does in a cluster that has anything to hide.
     async fn refuses_links(&self, cid: Cid) -> Result<bool> {
-        match runtime::timeout(SEARCH_TIMEOUT, "the links", self.search_links(cid)).await {
+        match runtime::timeout(SEARCH_TIMEOUT, "the links", self.check_linked(cid, true)).await {
             Err(error) if error.kind() != Kind::Forbidden => {
                 log::debug!(target: "cluster", "cannot tell what the upper pin of {cid} links to: {error}");
                 let files = self.clone();
@@ -182,20 +209,6 @@ impl Files {
             }
             checked => is_forbidden(checked),
         }
-    }
-
-    /// Fails also if only a board that does not answer can have the first block.
-    async fn search_links(&self, cid: Cid) -> Result<()> {
-        self.check_linked(cid, true).await?;
-        let local = &self.service.local;
-        if local.consensus().answering_holders().len() < local.holder_ids().len()
-            && inline_content(&cid).is_none()
-            && self.guards_below(&cid).await?
-            && !self.service.placement.on_no_board(vec![cid]).await.is_empty()
-        {
-            return Err(Error::unavailable("a board that may have its first block does not answer"));
-        }
-        Ok(())
     }
 
     /// Ends the claim of an upper cluster, and no other.

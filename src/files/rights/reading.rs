@@ -248,7 +248,7 @@ impl Files {
     }
 
     /// The [`BundledFiles`] that may have this content. Blocks.
-    pub(super) fn bundled_with(&self, cid: &Cid) -> Result<Vec<EntryId>> {
+    pub(crate) fn bundled_with(&self, cid: &Cid) -> Result<Vec<EntryId>> {
         let index = self.current_index()?;
         let hash = index.hasher.hash_one(cid.hash().digest());
         let from = &index.entries[index.entries.partition_point(|(known, _)| *known < hash)..];

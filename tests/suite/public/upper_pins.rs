@@ -225,18 +225,29 @@ fn a_backup_from_before_the_upper_pin_keeps_its_file_private() {
     let lower = opened();
     let board = &lower.peers[0];
     let ann = board.add_user("ann", &["--role", "admin"]);
-    let cid = board.put("ann/diary", "a diary");
+    board.does(&[
+        "add",
+        "--wait",
+        "--into",
+        "ann",
+        &lower.local("papers", &[("a", "first"), ("b", "second")]),
+    ]);
+    let cids = [board.put("ann/diary", "a diary"), cid_at(board, "ann/papers/a")];
     let backup = lower.path("backup");
     let backup = backup.to_str().unwrap();
     board.does(&["backup", "--content", backup]);
 
     let restored = opened();
     let (board, upper) = (&restored.peers[0], above(&restored.peers[0]));
-    upper.peers[0].does(&["pin", "add", "--no-status", &cid]);
-    becomes(true, || board.pinned_cids().contains(&cid));
+    for cid in &cids {
+        upper.peers[0].does(&["pin", "add", "--no-status", cid]);
+        becomes(true, || board.pinned_cids().contains(cid));
+    }
     board.does(&["restore", backup]);
     let kim = board.add_user("kim", &["--role", "admin"]);
-    assert_eq!((reads(&ann, board, &cid), reads(&kim, board, &cid)), (true, false));
+    for cid in &cids {
+        assert_eq!((reads(&ann, board, cid), reads(&kim, board, cid)), (true, false), "{cid}");
+    }
 }
 
 #[test]
@@ -253,20 +264,4 @@ fn a_restore_leaves_an_upper_pin_open_if_its_private_copy_was_there_all_along() 
     board.runs("rm Ann/other; removed --forget Ann/other");
     board.does(&["restore", backup.to_str().unwrap()]);
     assert!(reads(&tim, board, &cid));
-}
-
-#[test]
-#[ignore = "slow: waits for timeouts"]
-fn a_folder_whose_block_is_on_a_board_that_is_off_opens_none_of_its_files() {
-    let mut lower = Cluster::with(3, |_, config| open_to_users(config));
-    let upper = above(&lower.peers[0]);
-    let [_, tim] = add_admins(&lower.peers[2]);
-    lower.peers[2].put("Ann/return", "private");
-    let folder = cid_at(&lower.peers[2], "Ann");
-    lower.peers[2].stop();
-    becomes(true, || lower.peers[0].consensus().to_string().contains("silent_since"));
-    upper.peers[0].does(&["pin", "add", "--no-status", &folder]);
-    becomes(true, || lower.peers[0].pinned_cids().contains(&folder));
-    lower.peers[2].start(&["daemon"]);
-    assert_eq!(tim.status(lower.peers[0].gateway(), &format!("GET /ipfs/{folder}/return")), 403);
 }
