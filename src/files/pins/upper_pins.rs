@@ -12,7 +12,9 @@ use pinfold_base::runtime::{self, boxed};
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::publicity::is_shared_with_all;
-use pinfold_state::tree::{split_folders, Lookup as _, RestoreId, RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::tree::{
+    hides_anything, split_folders, Lookup as _, RestoreId, RestoreLookup as _, StoredCid, Viewer,
+};
 use pinfold_state::upper_pins::{is_unrecorded, UpperPinChange, UpperScope};
 use pinfold_state::{version, Command, Pin, PinMode};
 use std::time::Duration;
@@ -96,7 +98,10 @@ impl Files {
     /// Hides the upper claims on what a restore has brought back into restricted folders. Call it before that ends its claims.
     #[boxed]
     pub(crate) async fn hide_restored_upper_claims(&self, restore: RestoreId) -> Result<()> {
-        if !self.records_upper_claims() || !self.tree.hides_restored()? {
+        let tree = self.tree.clone();
+        if !self.records_upper_claims()
+            || !runtime::unblock(move || hides_anything(&tree, &Viewer::Other)).await?
+        {
             return Ok(());
         }
         let reader = self.service.view(Principal::admin(Viewer::Other));

@@ -125,6 +125,7 @@ pub use retention::{Remnant, Retention};
 pub use rows::LeaderNote;
 pub(super) use rows::{ask_for_check, ask_for_paths, ask_for_review, begin_upgrade};
 pub use succession::{continues, Arrival};
+pub use unlisted::hides_anything;
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.
 pub type EntryId = u64;

@@ -52,7 +52,7 @@ impl UnlistedFiles {
 }
 
 /// Whether the cluster has any content that `viewer` may not read, or private content that was deleted or unpinned. Blocks.
-pub(super) fn hides_anything(tree: &Tree, viewer: &Viewer) -> Result<bool> {
+pub fn hides_anything(tree: &Tree, viewer: &Viewer) -> Result<bool> {
     if !hidden_garbage::is_empty(tree)? {
         return Ok(true);
     }

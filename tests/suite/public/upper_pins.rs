@@ -265,3 +265,18 @@ fn a_restore_leaves_an_upper_pin_open_if_its_private_copy_was_there_all_along() 
     board.does(&["restore", backup.to_str().unwrap()]);
     assert!(reads(&tim, board, &cid));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_into_a_folder_that_is_restricted_only_here_hides_the_upper_pin() {
+    let (saved, lower) = (opened(), opened());
+    let (board, upper, backup) = (&lower.peers[0], above(&lower.peers[0]), saved.path("backup"));
+    saved.peers[0].runs("mkdir Ann");
+    let cid = saved.peers[0].put("Ann/diary", "a diary");
+    saved.peers[0].does(&["backup", "--content", backup.to_str().unwrap()]);
+    let [ann, tim] = add_admins(board);
+    upper.peers[0].does(&["pin", "add", "--no-status", &cid]);
+    becomes(true, || board.pinned_cids().contains(&cid));
+    board.does(&["restore", "--no-accounts", backup.to_str().unwrap()]);
+    assert_eq!((reads(&ann, board, &cid), reads(&tim, board, &cid)), (true, false));
+}
