@@ -1,6 +1,7 @@
 //! The leader's background jobs for the file tree. Pending work is read from the state, so a new leader
 //! resumes it.
 
+use super::pins::pending_scopes::SlowSearches;
 use super::pins::split::PruningRetry;
 use super::removed::ages::RemovalAges;
 use super::removed::full_board::SpacePressure;
@@ -34,6 +35,7 @@ enum LeaderJob {
     RetryPruning(PruningRetry),
     ConvertPins { failures: u32 },
     ConvertLinks,
+    SettleScopes(SlowSearches),
     Expire(RemovalAges),
     MakeRoom(RemovalAges, SpacePressure),
     DropAbandoned(Vec<Node>),
@@ -49,6 +51,7 @@ impl LeaderJob {
             LeaderJob::RetryPruning(_) => ("tree-retry-pruning", "free the deleted files of a folder"),
             LeaderJob::ConvertPins { .. } => ("tree-convert-pins", "turn named pins into files"),
             LeaderJob::ConvertLinks => ("tree-convert-links", "convert share links"),
+            LeaderJob::SettleScopes(_) => ("tree-upper-pins", "tell what an upper pin may show"),
             LeaderJob::Expire(_) => ("tree-expiry", "delete expired files"),
             LeaderJob::MakeRoom(..) => ("tree-make-room", "make room"),
             LeaderJob::DropAbandoned(_) => ("tree-abandoned-uploads", "clean up after uploads"),
@@ -68,6 +71,7 @@ impl LeaderJob {
             LeaderJob::RetryPruning(retry) => files.retry_pruning(retry).await,
             LeaderJob::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
             LeaderJob::ConvertLinks => Box::pin(files.convert_links()).await,
+            LeaderJob::SettleScopes(slow) => files.settle_scopes(slow).await,
             LeaderJob::Expire(ages) => files.expire_restores().await.and(Box::pin(files.expire(ages)).await),
             LeaderJob::MakeRoom(ages, pressure) => Box::pin(files.make_room(ages, pressure)).await,
             LeaderJob::DropAbandoned(seen) => files.drop_abandoned(seen).await,
@@ -93,6 +97,7 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
         (LeaderJob::RetryPruning(PruningRetry::default()), interval),
         (LeaderJob::ConvertPins { failures: 0 }, TICK),
         (LeaderJob::ConvertLinks, TICK),
+        (LeaderJob::SettleScopes(SlowSearches::default()), TICK),
         (LeaderJob::Expire(ages.clone()), interval),
         (LeaderJob::MakeRoom(ages, SpacePressure::new()), interval.min(SPACE_CHECK_INTERVAL)),
         (LeaderJob::DropAbandoned(Vec::new()), ABANDONED_AFTER),

@@ -11,8 +11,8 @@
 use super::codec::FORMAT_9;
 use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, direct_pins, Lookup, ReplicationFactors};
-use super::upper_pins::UpperClaim;
-use super::{version, Event, Member, Pin, PinRequest};
+use super::upper_pins::{UpperClaim, UpperScope};
+use super::{pending_scopes, version, Event, Member, Pin, PinRequest};
 use crate::store::{record, Table};
 use cid::Cid;
 use libp2p::PeerId;
@@ -123,6 +123,9 @@ pub(super) struct Claims {
     pub(super) former_pin: Option<ClaimShare>,
     /// Meanwhile `record` lacks it, so that no other claim copies it with the metadata.
     pub(super) upper: Option<UpperClaim>,
+    /// The widest scope that `upper` can get, while that is [pending](pending_scopes).
+    pub(super) pending_scope: Option<UpperScope>,
+    was_pending: bool,
     /// Whether only files and claims that share nothing kept the CID before this command.
     was_for_files: bool,
     /// Whether the record becomes direct when its replaced claims have ended.
@@ -157,6 +160,7 @@ impl Claims {
             _ => None,
         };
         let shares_nothing = upper.is_some() && record.is_unshared_upper_pin();
+        let pending_scope = pending_scopes::widest(txn, &record)?;
         if upper.is_some() {
             record.set_upper_claim(None);
         }
@@ -175,6 +179,8 @@ impl Claims {
             needs_label: is_indexed,
             former_pin: None,
             upper,
+            pending_scope,
+            was_pending: pending_scope.is_some(),
             is_indexed,
         })
     }
@@ -297,6 +303,9 @@ impl Claims {
             requests.public.get_or_insert(false);
         }
         self.store_upper_claim();
+        if self.was_pending || self.pending_scope.is_some() {
+            pending_scopes::set(txn, &cid, self.upper.and(self.pending_scope))?;
+        }
         if self.shares.files.is_none() {
             tree::deleted_files::forget(txn, &cid)?;
         }

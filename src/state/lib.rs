@@ -35,6 +35,7 @@ mod machine;
 mod members;
 mod moves;
 mod names;
+pub mod pending_scopes;
 pub mod pin;
 mod pins;
 pub mod private_garbage;

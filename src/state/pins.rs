@@ -153,7 +153,7 @@ impl CommandFamily for PinChange {
 
 /// Stores one pin, keeping existing requests, and returns it as stored. Unless `claim` is set, a pin without
 /// other claims is replaced entirely, including its holders.
-fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
+pub(super) fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(ApplyError::Answer)?;
     let inherited = tree::inherited_mark(txn, &pin.cid, tree::NewClaim::Pin)?;

@@ -8,7 +8,7 @@ use super::codec::{check_cid, FORMAT_23};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{Lookup, ReplicationFactors, StoredCid, Tree, ROOT};
-use super::{version, Event, Outcome, Pin, PinMode};
+use super::{pending_scopes, pins, version, Command, Event, Outcome, Pin, PinMode};
 use crate::store::{record, Table};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -29,8 +29,8 @@ const SINCE: &[u8] = b"upper-pins-since";
 const UNDATED: i64 = i64::MAX;
 const CHANGE: CommandTag = (FORMAT_23, 0);
 
-/// What an upper pin shows by itself, from most to least.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// What an upper pin shows by itself, from most to least. Serialized as is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UpperScope {
     /// As much as any plain pin.
     Open,
@@ -197,7 +197,8 @@ pub(super) fn add(txn: &mut Transaction, mut pin: Pin, scope: UpperScope) -> App
     if pin.mode == PinMode::Recursive {
         claims.deepen_for_upper_pin();
     }
-    let scope = claims.upper.map_or(scope, |old| old.scope.max(scope));
+    claims.narrow_upper_scope(scope);
+    let scope = claims.upper.map_or(scope, |old| old.scope);
     claims.upper = Some(UpperClaim { scope, copies: (!is_plain_pin).then_some(copies) });
     if is_plain_pin {
         pin.keep_mark(claims.shares.pin.and_then(|old| old.public));
@@ -227,8 +228,8 @@ impl Claims {
         let deepens = self.record.is_first_block_only() && new.mode == PinMode::Recursive;
         let least = if deepens { UpperScope::Unshared } else { UpperScope::Open };
         let copies = self.upper_copies().or(new.upper_claim().and_then(|claim| claim.copies));
-        let claim = self.upper.or(new.upper_claim());
-        self.upper = claim.map(|claim| UpperClaim { scope: claim.scope.max(least), copies });
+        self.upper = self.upper.or(new.upper_claim()).map(|claim| UpperClaim { copies, ..claim });
+        self.narrow_upper_scope(least);
     }
 
     /// Writes the upper claim into the record. It becomes the plain pin if that has ended.
@@ -247,12 +248,27 @@ impl Claims {
 
 /// From [`version::UPPER_PINS`] on. An upper claim is made like any plain pin, by one that [says so](Pin::make_upper_pin).
 /// Serialized as is, so new variants must go at the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpperPinChange {
     /// Ends the upper claim on a CID, and no other; `NotFound` without one.
     End(StoredCid),
     /// Sets the time from which upper pins are recorded, unless that is known.
     Since(i64),
+    /// Makes the upper claim for which this encoded pin stands, with a [pending scope](pending_scopes). This and the
+    /// following need [`version::PENDING_SCOPES`].
+    AddPending(Vec<u8>),
+    /// Makes the scopes of these claims pending. Like the following, it ignores a claim that has ended.
+    Defer(Vec<StoredCid>),
+    /// Has a claim show no more than this.
+    Narrow(StoredCid, UpperScope),
+    /// Ends the wait of a pending scope, with the result of the search.
+    Settle(StoredCid, UpperScope),
+}
+
+fn add_pending(txn: &mut Transaction, record: &[u8]) -> ApplyResult<Option<Event>> {
+    let cid = pins::put(txn, Pin::decode(record)?, true)?.cid;
+    pending_scopes::change(txn, &cid, Claims::defer_upper_scope)?;
+    Ok(txn.pin(&cid)?.map(|pin| Event::Pinned(Arc::new(pin))))
 }
 
 fn end(txn: &mut Transaction, cid: &cid::Cid) -> ApplyResult<Event> {
@@ -284,25 +300,59 @@ impl CommandFamily for UpperPinChange {
 
     fn check(&self) -> Result<()> {
         match self {
-            UpperPinChange::End(cid) => check_cid(&cid.0),
+            UpperPinChange::End(cid) | UpperPinChange::Narrow(cid, _) | UpperPinChange::Settle(cid, _) => {
+                check_cid(&cid.0)
+            }
             UpperPinChange::Since(_) => Ok(()),
+            UpperPinChange::AddPending(record) => match Pin::decode(record) {
+                Ok(pin) if pin.upper_pin().is_some() => Ok(()),
+                _ => Err(Error::invalid("only the pin of an upper cluster can have a pending scope")),
+            },
+            UpperPinChange::Defer(cids) if cids.len() > Command::MAX_BATCH => {
+                Err(Error::invalid(format!("one command can defer at most {} pins", Command::MAX_BATCH)))
+            }
+            UpperPinChange::Defer(cids) => cids.iter().try_for_each(|cid| check_cid(&cid.0)),
         }
     }
 
     fn needs(&self) -> u16 {
-        version::UPPER_PINS
+        match self {
+            UpperPinChange::End(_) | UpperPinChange::Since(_) => version::UPPER_PINS,
+            _ => version::PENDING_SCOPES,
+        }
     }
 
     fn needs_disk_space(&self) -> bool {
-        false
+        matches!(self, UpperPinChange::AddPending(_))
+    }
+
+    fn is_one_of_many(key: &[u8]) -> bool {
+        key.starts_with(pending_scopes::PREFIX)
     }
 
     fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let events = match self {
-            UpperPinChange::End(cid) => vec![end(txn, &cid.0)?],
-            UpperPinChange::Since(time) if needs_date(&*txn)? => set_since(txn, time).map(|()| Vec::new())?,
-            UpperPinChange::Since(_) => Vec::new(),
-        };
+        let mut events = Vec::new();
+        match self {
+            UpperPinChange::End(cid) => events.push(end(txn, &cid.0)?),
+            UpperPinChange::Since(time) if needs_date(&*txn)? => set_since(txn, time)?,
+            UpperPinChange::Since(_) => {}
+            UpperPinChange::AddPending(record) => events.extend(add_pending(txn, &record)?),
+            UpperPinChange::Defer(cids) => {
+                for cid in cids {
+                    events.extend(pending_scopes::change(txn, &cid.0, Claims::defer_upper_scope)?);
+                }
+            }
+            UpperPinChange::Narrow(cid, scope) => {
+                events
+                    .extend(pending_scopes::change(txn, &cid.0, |claims| claims.narrow_upper_scope(scope))?);
+            }
+            UpperPinChange::Settle(cid, scope) => {
+                events
+                    .extend(pending_scopes::change(txn, &cid.0, |claims| claims.settle_upper_scope(scope))?);
+                // The leader would find a row without a claim again and again.
+                pending_scopes::set(txn, &cid.0, None)?;
+            }
+        }
         Ok((Outcome::Done, events))
     }
 }

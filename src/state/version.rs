@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 39;
+pub const SPOKEN: u16 = 40;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -163,9 +163,12 @@ pub const REPINNED_MARKS: u16 = 38;
 /// From this version on, the pin of an upper cluster is [a claim of its own](super::upper_pins).
 pub const UPPER_PINS: u16 = 39;
 
+/// From this version on, the scope of such a claim can be [pending](super::pending_scopes).
+pub const PENDING_SCOPES: u16 = 40;
+
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 39] = [
+const RELEASES: [((u64, u64), u16); 40] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -205,6 +208,7 @@ const RELEASES: [((u64, u64), u16); 39] = [
     ((0, 44), PRUNED_MARKS),
     ((0, 45), REPINNED_MARKS),
     ((0, 46), UPPER_PINS),
+    ((0, 47), PENDING_SCOPES),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -383,8 +387,9 @@ mod tests {
             ("0.44.0", 37),
             ("0.45.0", 38),
             ("0.46.0", 39),
-            ("0.99.0+git", 39),
-            ("7.0.0", 39),
+            ("0.47.0", 40),
+            ("0.99.0+git", 40),
+            ("7.0.0", 40),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

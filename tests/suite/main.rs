@@ -195,6 +195,7 @@ mod public {
     mod moving_in;
     mod names;
     mod outweighed_marks;
+    mod pending_scopes;
     mod privacy;
     mod providers;
     mod restore_search;

@@ -5,7 +5,7 @@
 //! | [`uploads`] | importers and holders of 0.4 and older |
 //! | [`claims`] | clusters with a member before 0.12, whose state has no claims |
 //! | [`links`] | the share links that such clusters store outside the file tree |
-//! | [`upper_pins`] | lower clusters with a member before 0.46 |
+//! | [`upper_pins`] | lower clusters with a member before 0.46 or 0.47 |
 //!
 //! The conversions of old pins and links to entries are in `pins/upgrade.rs` and
 //! `links/to_pins.rs`.

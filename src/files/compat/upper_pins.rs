@@ -14,6 +14,7 @@ use pinfold_peer::pins::parts::PART_OF_KEY;
 use pinfold_peer::pins::NOT_PINNED;
 use pinfold_state::tree::publicity::is_shared_with_all;
 use pinfold_state::tree::{split_folders, Lookup as _, Viewer};
+use pinfold_state::upper_pins::UpperScope;
 use pinfold_state::{Pin, RequestId};
 
 /// Whether the leader or a restore may end a plain pin for the sake of another.
@@ -31,6 +32,16 @@ pub(crate) fn suits_upper_cluster(pin: &Pin) -> bool {
 }
 
 impl Files {
+    /// Narrows the scope of an upper claim before cluster version 40, which has a command for that.
+    pub(crate) async fn narrow_by_pinning(&self, cid: Cid, scope: UpperScope) -> Result<()> {
+        let shows_more = |pin: &Pin| pin.upper_claim().is_some_and(|claim| claim.scope < scope);
+        let Some(mut pin) = self.service.local.find(&cid)?.filter(shows_more) else { return Ok(()) };
+        pin.requests.clear();
+        pin.set_mark(None);
+        pin.make_upper_pin(scope);
+        self.service.pins.commit(pin).await.map(drop)
+    }
+
     /// Makes the pin of an upper cluster for a CID that has only other claims, or has had them. Otherwise it does nothing.
     ///
     /// # Errors

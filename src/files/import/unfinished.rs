@@ -153,9 +153,11 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("restore")?;
         let (mut run, mut kept) = (Vec::new(), KeptByPin::default());
+        let mut has_private = false;
         while let Some(SavedFingerprints { open_folder, fingerprints, left_out, deleted }) =
             lists.try_next().await?
         {
+            has_private |= !deleted.is_empty();
             self.service.placement.hide_garbage(deleted.into_iter().map(|cid| cid.0).collect()).await?;
             if let Some(named) = left_out {
                 self.hide_named_files(named, &mut kept).await?;
@@ -166,13 +168,18 @@ impl Files {
                 None => true,
             };
             if is_private && self.tree.speaks(version::HIDDEN_FILES)? {
+                has_private |= !fingerprints.is_empty();
                 run.extend(fingerprints);
             }
             if run.len() >= SORTED_RUN {
                 self.hide_run(id, std::mem::take(&mut run)).await?;
             }
         }
-        self.hide_run(id, run).await
+        self.hide_run(id, run).await?;
+        if has_private {
+            self.defer_unfetched_scopes().await?;
+        }
+        Ok(())
     }
 
     async fn hide_run(&self, id: RestoreId, mut run: Vec<u64>) -> Result<()> {
@@ -266,7 +273,7 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("end a restore")?;
         let is_complete = ending != Ending::Discarded;
-        match self.hide_restored_upper_claims(id).await {
+        match self.narrow_restored_scopes(id, is_complete).await {
             // Discarding is a way to make room.
             Err(error) if error.kind() == Kind::Full && !is_complete => {
                 log::warn!(target: "cluster", "an upper pin still shows a restored private file: {error}");

@@ -6,6 +6,9 @@
 //! | `unpinning` | ending claims by their CID |
 //! | `replacing` | the same in favour of a new version |
 //! | `upper_pins` | the claim that stands for the pin of an upper cluster |
+//! | `upper_scope` | what such a claim may show |
+//! | `pending_scopes` | the leader decides that later, if the content could not be searched |
+//! | `upper_restores` | what a restore changes about it |
 //! | `bulk` | lists of pins and files |
 //! | `expiry` | ending the claims that have expired |
 //! | `copies` | how many copies files have |
@@ -23,6 +26,7 @@ pub(super) mod claim_check;
 mod copies;
 pub(super) mod expiry;
 mod folder_copies;
+pub(super) mod pending_scopes;
 pub(super) mod pinning;
 mod replacing;
 mod review;
@@ -31,3 +35,5 @@ pub(super) mod split;
 mod unpinning;
 mod upgrade;
 mod upper_pins;
+mod upper_restores;
+mod upper_scope;

@@ -27,9 +27,9 @@ impl Files {
     /// It ends the claim of an upper cluster only if there is none of those.
     #[boxed]
     pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<UnpinOutcome>)> {
+        self.catch_up_on_claims(&cid).await?;
         let ended = match self.service.local.find(&cid)?.filter(|record| record.upper_pin().is_some()) {
             Some(record) if record.requests.is_empty() && !self.added(cid).await?.is_empty() => {
-                self.principal.check_admin("unpin")?;
                 self.check_ending(cid).await.map(|()| None)?
             }
             _ => self.end_pin_and_requests(cid).await?,
@@ -62,6 +62,17 @@ impl Files {
             (outcome.links, outcome.only_links) = self.links_keeping(cid).await?;
         }
         Ok((ended.unwrap_or(record), Some(outcome)))
+    }
+
+    /// A board that lags may not know yet that a CID has both an added entry and an upper pin, and would end the wrong one.
+    async fn catch_up_on_claims(&self, cid: &Cid) -> Result<()> {
+        let local = &self.service.local;
+        self.principal.check_admin("unpin")?;
+        local.check_writable()?;
+        if self.records_upper_claims() && !local.find(cid)?.is_some_and(|record| record.has_own_pin()) {
+            local.catch_up().await?;
+        }
+        Ok(())
     }
 
     /// Like [`Files::unpin`], but it never ends an entry.
@@ -282,6 +293,9 @@ impl Files {
     #[boxed]
     pub async fn end_request(&self, which: RequestId) -> Result<()> {
         self.principal.check_admin("unpin")?;
+        if which.id == 0 {
+            self.catch_up_on_claims(&which.cid).await?;
+        }
         // The id of an added entry is also that of an upper pin.
         let is_entry = |pin: Pin| which.id == 0 && pin.upper_pin().is_some() && self.is_listed_entry(&pin);
         if self.service.local.find(&which.cid)?.is_some_and(is_entry) {

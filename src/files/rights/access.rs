@@ -241,7 +241,7 @@ impl Files {
 
     /// Whether the viewer may know of a pin. One whose entries cannot be read is hidden.
     pub fn shows(&self, pin: &Pin) -> bool {
-        self.tree.shows(pin, &self.principal.viewer).unwrap_or(false)
+        self.tree.shows(pin, &self.principal.viewer).unwrap_or(false) || self.is_only_pending(pin)
     }
 
     /// Refuses a text, such as a decoded URL, that contains a CID which the viewer may not see.
@@ -288,7 +288,7 @@ impl Files {
             .map(|codec| Cid::new_v1(codec, *cid.hash()));
         let pins: Vec<Pin> = forms_of(cid)
             .chain(aliases)
-            .filter_map(|cid| self.service.local.find(&cid).transpose())
+            .filter_map(|cid| self.deciding_record(&cid).transpose())
             .collect::<Result<_>>()?;
         let is_shown =
             |pin: &Pin| self.shows(pin) || sees_restored && self.tree.is_only_restored(pin) == Ok(true);

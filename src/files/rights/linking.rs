@@ -45,11 +45,12 @@ pub(super) struct EntryWalk<'b> {
     /// Packed, because a [`Cid`] takes four times the space.
     waiting: Vec<Vec<u8>>,
     seen: FingerprintSet,
+    has_missed_blocks: bool,
 }
 
 impl<'b> EntryWalk<'b> {
     pub(super) fn new(blocks: &'b dyn BlockGetter) -> Self {
-        EntryWalk { blocks, waiting: Vec::new(), seen: FingerprintSet::default() }
+        EntryWalk { blocks, waiting: Vec::new(), seen: FingerprintSet::default(), has_missed_blocks: false }
     }
 
     pub(super) async fn descend(&mut self, cids: Vec<Cid>) -> Result<()> {
@@ -71,7 +72,10 @@ impl<'b> EntryWalk<'b> {
         while let Some(packed) = self.waiting.pop() {
             let cid = Cid::try_from(packed).map_err(|error| Error::internal(error.to_string()))?;
             let block = match self.blocks.get(&cid).await {
-                Err(error) if error.kind() == Kind::NotFound => continue,
+                Err(error) if error.kind() == Kind::NotFound => {
+                    self.has_missed_blocks = true;
+                    continue;
+                }
                 block => block?,
             };
             let links = links_of(&cid, &block).unwrap_or_default();
@@ -134,10 +138,15 @@ impl Files {
 
     /// Refuses an archive of a DAG that has a private file or folder in it, or a new claim on one. With
     /// `asks_boards`, the blocks of other boards are read too.
-    #[boxed]
     pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
+        self.search_linked(root, asks_boards).await.map(drop)
+    }
+
+    /// The same, and returns whether it has found all the blocks that it had to read.
+    #[boxed]
+    pub(crate) async fn search_linked(&self, root: Cid, asks_boards: bool) -> Result<bool> {
         if self.has_unpinned(&root) || !self.guards_below(&root).await? {
-            return Ok(());
+            return Ok(true);
         }
         let mut links = stored_links(vec![root]);
         let blocks = self.stored_blocks(&links, asks_boards).await?;
@@ -150,7 +159,9 @@ impl Files {
                 self.check_suspects(std::mem::take(&mut suspects)).await?;
             }
             walk.descend(unknown).await?;
-            let Some(next) = walk.next().await? else { return self.check_suspects(suspects).await };
+            let Some(next) = walk.next().await? else {
+                return self.check_suspects(suspects).await.map(|()| !walk.has_missed_blocks);
+            };
             links = next;
         }
     }
@@ -176,7 +187,7 @@ impl Files {
 
     /// Whether a CID is that of a plain pin, or of a file or an unchanged folder that the viewer sees.
     fn sees_all_below(&self, root: &Cid) -> Result<bool> {
-        let Some(pin) = self.service.local.find(root)?.filter(|pin| self.shows(pin)) else {
+        let Some(pin) = self.deciding_record(root)?.filter(|pin| self.shows(pin)) else {
             return Ok(false);
         };
         let mut sees_folder = false;

@@ -120,7 +120,7 @@ impl Files {
     pub(crate) async fn check_content(&self, cid: Cid) -> Result<()> {
         self.check_cid(&cid)?;
         if self.principal.viewer == Viewer::Board
-            || inline_content(&cid).is_none() && self.service.local.find(&cid)?.is_some()
+            || inline_content(&cid).is_none() && self.deciding_record(&cid)?.is_some()
         {
             return Ok(());
         }
@@ -179,7 +179,7 @@ impl Files {
         }
         // After the entries, since a purge turns them into hidden garbage.
         let is_hidden = is_restored || sees.is_some() || self.is_hidden_garbage(cid)?;
-        Ok(is_hidden && !self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)))
+        Ok(is_hidden && !self.deciding_record(cid)?.is_some_and(|pin| self.shows(&pin)))
     }
 
     /// Whether the viewer may see one of the [`BundledFiles`] with this content; `None` if there are none. Blocks.
@@ -209,7 +209,7 @@ impl Files {
     pub fn is_only_removed(&self, cid: &Cid) -> Result<bool> {
         let mut is_removed = false;
         for form in super::access::forms_of(cid) {
-            let Some(pin) = self.service.local.find(&form)? else { continue };
+            let Some(pin) = self.deciding_record(&form)? else { continue };
             if pin.has_open_claim() || self.tree.any_user(&form, |path| Ok(path.area() == ROOT))? {
                 return Ok(false);
             }

@@ -8,20 +8,20 @@ use crate::support::logins::{open_to_users, opened, Login};
 use crate::support::proxied::{behind, proxy_of};
 use serde_json::Value;
 
-fn above(board: &Peer) -> Cluster {
+pub(super) fn above(board: &Peer) -> Cluster {
     Cluster::with(1, |_, config| behind(config, &[proxy_of(board)]))
 }
 
-fn pin_above(upper: &Cluster, cid: &str) {
+pub(super) fn pin_above(upper: &Cluster, cid: &str) {
     upper.peers[0].does(&["pin", "add", "--wait", cid]);
 }
 
-fn reads(login: &Login, board: &Peer, cid: &str) -> bool {
+pub(super) fn reads(login: &Login, board: &Peer, cid: &str) -> bool {
     login.status(board.gateway(), &format!("GET /ipfs/{cid}")) == 200
 }
 
 /// Returns the logins of the owner of the folder `Ann`, and of another admin.
-fn add_admins(board: &Peer) -> [Login; 2] {
+pub(super) fn add_admins(board: &Peer) -> [Login; 2] {
     let logins = ["ann", "tim"].map(|name| board.add_user(name, &["--role", "admin"]));
     board.runs("mkdir Ann; access Ann --owner ann");
     logins
@@ -121,7 +121,7 @@ fn a_private_file_keeps_its_readers_even_when_it_is_gone_or_restored() {
     becomes(false, || board.pinned_cids().contains(&gone));
 }
 
-fn cid_at(board: &Peer, path: &str) -> String {
+pub(super) fn cid_at(board: &Peer, path: &str) -> String {
     let answer = send(board.proxy(), "POST", &format!("/api/v0/files/stat?arg=/{path}"), &[], None);
     let stat: Value = serde_json::from_slice(&answer.expect("an answer").body).expect("JSON");
     stat["Hash"].as_str().expect("a CID").to_owned()

@@ -6,7 +6,7 @@ use crate::replacement::{ReplacePin, ReplacedClaim};
 use crate::store::Table;
 use crate::tree::publicity::is_public;
 use crate::upper_pins::{needs_date, UpperPinChange, UpperScope};
-use crate::{version, PinMode, PinRequest, RaiseVersion, RequestChange, RequestId};
+use crate::{pending_scopes, version, PinMode, PinRequest, RaiseVersion, RequestChange, RequestId};
 use pinfold_base::types::PublicScope;
 
 const DAG_PB: u64 = 0x70;
@@ -14,7 +14,7 @@ const EXPIRY: Timestamp = Timestamp { secs: 99, nanos: 0 };
 
 fn world() -> World {
     let mut world = World::new();
-    world.command(Command::Version(RaiseVersion(version::UPPER_PINS))).expect("accepted");
+    world.command(Command::Version(RaiseVersion(version::PENDING_SCOPES))).expect("accepted");
     world
 }
 
@@ -192,6 +192,82 @@ fn only_bare_pins_from_before_the_upgrade_count_as_upper_ones() {
     }
     assert_eq!(world.tree.0.get(Table::Meta, b"upper-pins-since"), Ok(Some(vec![23, 20])));
     assert_eq!(Command::UpperPin(UpperPinChange::Since(10)).encode(), [23, 0, 1, 20]);
+}
+
+fn change(world: &mut World, change: UpperPinChange) {
+    world.command(Command::UpperPin(change)).expect("accepted");
+}
+
+/// Runs one step on the upper claim of `a`, and on its expected scope and whether that is pending.
+fn scope_step(
+    world: &mut World,
+    step: usize,
+    expected: Option<(UpperScope, bool)>,
+) -> Option<(UpperScope, bool)> {
+    use UpperScope::{Hidden, Open, Unshared};
+    let a = StoredCid(cid("a"));
+    let narrowed =
+        |to: UpperScope| expected.map(|(scope, is_pending)| (scope.max(to), is_pending && to != Hidden));
+    let deferred = |(scope, _): (UpperScope, bool)| (scope, scope != Hidden);
+    let mut open = pin("a");
+    open.make_upper_pin(Open);
+    let (command, after) = match step {
+        0 => (Command::Pin(upper(Open)), expected.or(Some((Open, false)))),
+        1 => (
+            Command::UpperPin(UpperPinChange::AddPending(open.encode())),
+            expected.or(Some((Open, true))).map(deferred),
+        ),
+        2 => (Command::UpperPin(UpperPinChange::Defer(vec![a])), expected.map(deferred)),
+        3 => (Command::UpperPin(UpperPinChange::Narrow(a, Unshared)), narrowed(Unshared)),
+        4 => (Command::Pin(upper(Hidden)), Some((Hidden, false))),
+        5 => (Command::UpperPin(UpperPinChange::Settle(a, Open)), expected.map(|(scope, _)| (scope, false))),
+        6 if expected.is_some() => (end_upper("a"), None),
+        _ => (Command::Pin(PinChange::Claim(vec![own()])), expected),
+    };
+    world.command(command).expect("accepted");
+    after
+}
+
+#[test]
+fn in_every_short_history_only_a_pending_scope_widens_and_only_as_far_as_it_was() {
+    const STEPS: usize = 8;
+    const LENGTH: u32 = 4;
+    for history in 0..STEPS.pow(LENGTH) {
+        let steps = Vec::from_iter((0..LENGTH).map(|at| history / STEPS.pow(at) % STEPS));
+        let (mut world, mut expected) = (world(), None);
+        for step in &steps {
+            expected = scope_step(&mut world, *step, expected);
+            let claim = world.has("a").then(|| record(&world, "a").upper_claim()).flatten();
+            let shown =
+                expected.map(|(scope, is_pending)| if is_pending { UpperScope::Hidden } else { scope });
+            assert_eq!(claim.map(|claim| claim.scope), shown, "{steps:?}");
+            let pending = Vec::from_iter(expected.filter(|(_, is_pending)| *is_pending).map(|_| cid("a")));
+            assert_eq!(pending_scopes::page(&world.tree, None, 9), Ok(pending), "{steps:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_pending_pin_is_ignored_and_never_the_other_claims_on_its_cid() {
+    let (mut world, a) = (world(), StoredCid(cid("a")));
+    let deciding = |world: &World| {
+        pending_scopes::without_pending_pin(&world.tree, record(world, "a")).expect("readable")
+    };
+    world.pin(upper(UpperScope::Open));
+    change(&mut world, UpperPinChange::Defer(vec![a]));
+    assert_eq!(deciding(&world), None);
+    world.apply([keep("a"), file(20, ROOT, "a", "a")]);
+    assert!(deciding(&world).is_some_and(|pin| pin.is_only_filed()));
+    change(&mut world, UpperPinChange::Settle(a, UpperScope::Hidden));
+    assert_eq!(deciding(&world).and_then(|pin| pin.upper_pin()), Some(UpperScope::Hidden));
+
+    let key = [b"upper-pending/", &cid("b").to_bytes()[..]].concat();
+    let mut pending = pin("b");
+    pending.make_upper_pin(UpperScope::Unshared);
+    change(&mut world, UpperPinChange::AddPending(pending.encode()));
+    assert_eq!(world.tree.0.get(Table::Meta, &key), Ok(Some(vec![23, 1])));
+    world.pin(PinChange::Remove(cid("b")));
+    assert_eq!(world.tree.0.get(Table::Meta, &key), Ok(None));
 }
 
 /// The claims that a CID should have.

@@ -1,0 +1,106 @@
+//! An upper cluster may pin its content again before a restore has told this cluster what is private. Such pins must not
+//! show what the restore brings.
+
+use super::upper_scope::{Search, SHORT_SEARCH};
+use crate::rights::access::forms_of;
+use crate::Files;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, boxed};
+use pinfold_peer::principal::Principal;
+use pinfold_state::tree::{hides_anything, Lookup as _, RestoreId, RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
+use pinfold_state::{Command, Pin};
+
+fn shows_anything(pin: &Pin) -> bool {
+    pin.upper_claim().is_some_and(|claim| claim.scope != UpperScope::Hidden)
+}
+
+impl Files {
+    /// Makes the scopes of the upper claims pending whose content has not arrived. Call it before a restore sends private files.
+    #[boxed]
+    pub(crate) async fn defer_unfetched_scopes(&self) -> Result<()> {
+        if !self.has_pending_scopes() {
+            return Ok(());
+        }
+        let upper =
+            |pins: Vec<Pin>| Vec::from_iter(pins.into_iter().filter(shows_anything).map(|pin| pin.cid));
+        let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, upper);
+        while let Some(cids) = pages.try_next().await? {
+            let answers = self.service.placement.ask_for_blocks(&cids).await;
+            let is_stored = |n: usize| answers.iter().flatten().any(|has| has.get(n) == Some(&true));
+            let absent =
+                Vec::from_iter((0..cids.len()).filter(|n| !is_stored(*n)).map(|n| StoredCid(cids[n])));
+            if !absent.is_empty() {
+                self.change_upper_claims(UpperPinChange::Defer(absent)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Call this before a restore ends its claims, and so forgets which files are private.
+    #[boxed]
+    pub(crate) async fn narrow_restored_scopes(&self, restore: RestoreId, is_complete: bool) -> Result<()> {
+        self.hide_restored_upper_claims(restore).await?;
+        if !self.tree.hides_restored()? {
+            return Ok(());
+        }
+        let mut pages = self.pending_pages();
+        while let Some(cids) = pages.try_next().await? {
+            for cid in cids {
+                // After a whole restore, the leader learns the rest from the files.
+                if !is_complete || self.tree.is_hidden_by_restore(&cid)? {
+                    let (scope, search) = self.judge_upper_pin(cid, SHORT_SEARCH).await?;
+                    let has_failed = matches!(search, Search::Failed(_));
+                    self.narrow_upper_claim(cid, if has_failed { UpperScope::Hidden } else { scope }).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Hides the upper claims on what a restore has brought back into restricted folders.
+    async fn hide_restored_upper_claims(&self, restore: RestoreId) -> Result<()> {
+        let tree = self.tree.clone();
+        if !self.records_upper_claims()
+            || !runtime::unblock(move || hides_anything(&tree, &Viewer::Other)).await?
+        {
+            return Ok(());
+        }
+        let reader = self.service.view(Principal::admin(Viewer::Other));
+        let restricted = move |pins: Vec<Pin>| {
+            let mut cids = Vec::new();
+            for pin in pins {
+                if shows_anything(&pin)
+                    && reader.is_restored_by(restore, &pin.cid)?
+                    && reader.is_restricted_root(&pin.cid)?
+                {
+                    cids.push(pin.cid);
+                }
+            }
+            Ok::<_, Error>(cids)
+        };
+        let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, restricted);
+        while let Some(cids) = pages.try_next().await? {
+            for cid in cids? {
+                self.narrow_upper_claim(cid, UpperScope::Hidden).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a restore has a claim on a CID, or on a restricted folder that contains it. Blocks.
+    fn is_restored_by(&self, restore: RestoreId, cid: &Cid) -> Result<bool> {
+        let mut pins = Vec::from_iter(forms_of(cid));
+        for id in self.bundled_with(cid)? {
+            pins.extend(self.tree.node(id)?.and_then(|node| node.keeper).map(|keeper| keeper.0));
+        }
+        for pin in pins {
+            if self.tree.restore_claim(&pin)?.is_some_and(|claim| claim.restore == restore) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,140 @@
+//! An upper pin whose content cannot be searched yet shows nothing until the leader has searched it.
+
+use super::ended_marks::assert_withheld;
+use super::upper_pins::{above, add_admins, cid_at, pin_above, reads};
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
+use crate::support::logins::{open_to_users, opened, Login};
+use crate::support::public::{confine, Stranger};
+
+const JOB: &str = "tree-upper-pins";
+
+fn scope(board: &Peer, cid: &str) -> String {
+    let pin = board.json("GET", &format!("/allocations/{cid}"));
+    pin["metadata"]["pinfold.upper-pin"].as_str().unwrap_or_default().to_owned()
+}
+
+/// Makes an upper pin as `login`, without waiting for its content.
+fn record(login: &Login, board: &Peer, cid: &str) {
+    let upper_peer = login.clone().with("X-Pinfold-Composite", "1");
+    assert_eq!(upper_peer.status(board.proxy(), &format!("POST /api/v0/pin/add?arg={cid}")), 200);
+}
+
+fn is_listed(login: &Login, board: &Peer, cid: &str) -> bool {
+    login.ask(board, "GET /allocations", "").1.contains(cid)
+}
+
+/// Three boards, of which the first shares everything. The last is off, and alone has the blocks of a restricted, a removed
+/// and a common folder. Returns their CIDs.
+fn with_board_off() -> (Cluster, Stranger, Login, [String; 3]) {
+    let mut lower = Cluster::with(3, |_, config| {
+        confine(config);
+        open_to_users(config);
+    });
+    let last = &lower.peers[2];
+    let [_, tim] = add_admins(last);
+    last.runs("mkdir old; mkdir common");
+    let folders = ["Ann", "old", "common"].map(|folder| {
+        lower.peers[0].wait_status(&last.put(&format!("{folder}/file"), folder), "pinned", 3);
+        cid_at(last, folder)
+    });
+    last.runs("rm old");
+    lower.peers[2].stop();
+    let stranger = Stranger::at(&lower.peers[0].go_public("--all"));
+    (lower, stranger, tim, folders)
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn folders_on_a_board_that_is_off_are_judged_when_it_returns() {
+    for is_remote in [false, true] {
+        let (mut lower, stranger, tim, folders) = with_board_off();
+        let maker = if is_remote { tim.clone() } else { Login::default() };
+        for folder in &folders {
+            record(&maker, &lower.peers[0], folder);
+            assert!(is_listed(&tim, &lower.peers[0], folder));
+        }
+        lower.peers[2].start(&[]);
+        let (board, [restricted, removed, common]) = (&lower.peers[0], &folders);
+        for (folder, wanted) in folders.iter().zip(["hidden", "unshared", "open"]) {
+            board.wait_status(folder, "pinned", 3);
+            becomes(wanted.to_owned(), || scope(board, folder));
+        }
+        becomes(false, || is_listed(&tim, board, restricted));
+        assert!(!reads(&tim, board, &format!("{restricted}/file")));
+        becomes(true, || stranger.gets(common));
+        for folder in [restricted, removed] {
+            assert_withheld(board, &stranger, folder, folder);
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn new_content_is_shared_while_a_board_is_off() {
+    let (lower, stranger, tim, [restricted, ..]) = with_board_off();
+    let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
+    let local = lower.local("album", &[("a", "first"), ("b", "second")]);
+    let album = board.does(&["add", "-Q", "--only-hash", &local]);
+    for folder in [&restricted, &album] {
+        record(&Login::default(), board, folder);
+        assert_eq!(scope(board, folder), "hidden");
+    }
+    upper.peers[0].does(&["add", &local]);
+    pin_above(&upper, &album);
+    assert!(reads(&tim, board, &format!("{album}/a")));
+    becomes(true, || stranger.gets(&album));
+    assert_eq!(scope(board, &restricted), "hidden");
+}
+
+/// A backup with a restricted and a common added folder, and a new cluster with upper pins of both and of a file in each.
+/// Returns those CIDs, the restricted ones first.
+fn pinned_before_restore() -> (Cluster, Cluster, String, [String; 4]) {
+    let (saved, mut lower) = (opened(), opened());
+    let (board, backup) = (&saved.peers[0], saved.local("backup", &[]));
+    add_admins(board);
+    let papers = saved.local("papers", &[("a", "private"), ("b", "private too")]);
+    let album = saved.local("album", &[("a", "common"), ("b", "common too")]);
+    let cids = [
+        board.does(&["add", "-Q", "--wait", "--into", "Ann", &papers]),
+        cid_at(board, "Ann/papers/a"),
+        board.does(&["add", "-Q", "--wait", &album]),
+        cid_at(board, "album/a"),
+    ];
+    board.does(&["backup", "--content", &backup]);
+    lower.peers[0].split_batches();
+    for cid in &cids {
+        record(&Login::default(), &lower.peers[0], cid);
+        assert_eq!(scope(&lower.peers[0], cid), "open");
+    }
+    (saved, lower, backup, cids)
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_that_stops_anywhere_opens_nothing_even_if_it_is_discarded() {
+    let mut stops_with_content = 0;
+    for commits in 1.. {
+        let (_saved, lower, backup, cids) = pinned_before_restore();
+        let board = &lower.peers[0];
+        let kim = board.add_user("kim", &["--role", "admin"]);
+        let stat = format!("POST /api/v0/block/stat?offline=true&arg={}", cids[1]);
+        let assert_closed = |when: &str| {
+            board.wait_rounds(JOB, 2);
+            for cid in &cids[..2] {
+                let stat = format!("POST /api/v0/block/stat?offline=true&arg={cid}");
+                assert_ne!(kim.status(board.proxy(), &stat), 200, "{when} after {commits} commits");
+            }
+        };
+        if board.stopping_after(commits, || board.ctl(&["restore", &backup])).status.success() {
+            assert_closed("complete");
+            becomes(true, || scope(board, &cids[2]) == "unshared" && scope(board, &cids[3]) == "open");
+            break;
+        }
+        assert_closed("stopped");
+        stops_with_content += usize::from(Login::default().status(board.proxy(), &stat) == 200);
+        board.runs("restore --discard; ipfs gc");
+        assert_closed("discarded");
+    }
+    assert!(stops_with_content > 0);
+}
