@@ -499,7 +499,8 @@ impl Node {
         self.store(lease, records, durability).await?;
         self.uploaded.record(epoch, outlines);
         unfinished.finish();
-        self.exchange.notify(&cids);
+        // An upper cluster puts all of its blocks as raw ones.
+        self.notify_by_hash(&cids);
         Ok(())
     }
 

@@ -128,12 +128,19 @@ impl Node {
         self.exchange.notify(&stored.await);
     }
 
-    /// Wakes those who wait for these blocks. A want names a whole CID, whereas the list has only hashes.
+    /// Wakes those who wait for these blocks under any CID. A want names a whole CID, whereas the store goes by hashes.
+    pub(super) fn notify_by_hash(&self, cids: &[Cid]) {
+        let forms = |cid: &Cid| {
+            let (hash, own) =
+                (*cid.hash(), Some(cid.codec()).filter(|codec| *codec != RAW && !LINKING.contains(codec)));
+            let codecs = [RAW].into_iter().chain(LINKING).chain(own);
+            codecs.map(move |codec| Cid::new_v1(codec, hash)).chain(Cid::new_v0(hash))
+        };
+        self.exchange.notify(&Vec::from_iter(cids.iter().flat_map(forms)));
+    }
+
     fn announce_return(&self, cids: &[Cid]) {
-        for hash in cids.iter().map(Cid::hash) {
-            let forms = [RAW].into_iter().chain(LINKING).map(|codec| Cid::new_v1(codec, *hash));
-            self.exchange.notify(&Vec::from_iter(forms.chain(Cid::new_v0(*hash))));
-        }
+        self.notify_by_hash(cids);
         if let Some(outside) = self.outside.read().as_ref().filter(|_| !cids.is_empty()) {
             // The list of public blocks may be waiting for their links.
             outside.was_pinned();

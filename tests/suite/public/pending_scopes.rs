@@ -54,7 +54,7 @@ fn folders_on_a_board_that_is_off_are_judged_when_it_returns() {
             record(&maker, &lower.peers[0], folder);
             assert!(is_listed(&tim, &lower.peers[0], folder));
         }
-        lower.peers[2].start(&[]);
+        lower.peers[2].start(&["daemon"]);
         let (board, [restricted, removed, common]) = (&lower.peers[0], &folders);
         for (folder, wanted) in folders.iter().zip(["hidden", "unshared", "open"]) {
             board.wait_status(folder, "pinned", 3);
@@ -75,12 +75,12 @@ fn new_content_is_shared_while_a_board_is_off() {
     let (lower, stranger, tim, [restricted, ..]) = with_board_off();
     let (board, upper) = (&lower.peers[0], above(&lower.peers[0]));
     let local = lower.local("album", &[("a", "first"), ("b", "second")]);
-    let album = board.does(&["add", "-Q", "--only-hash", &local]);
+    let album = Cluster::of(1).peers[0].does(&["add", "-Q", &local]);
     for folder in [&restricted, &album] {
         record(&Login::default(), board, folder);
         assert_eq!(scope(board, folder), "hidden");
     }
-    upper.peers[0].does(&["add", &local]);
+    assert_eq!(upper.peers[0].does(&["add", "-Q", &local]), album);
     pin_above(&upper, &album);
     assert!(reads(&tim, board, &format!("{album}/a")));
     becomes(true, || stranger.gets(&album));
@@ -126,11 +126,13 @@ fn a_restore_that_stops_anywhere_opens_nothing_even_if_it_is_discarded() {
                 assert_ne!(kim.status(board.proxy(), &stat), 200, "{when} after {commits} commits");
             }
         };
-        if board.stopping_after(commits, || board.ctl(&["restore", &backup])).status.success() {
+        let run = board.stopping_after(commits, || board.ctl(&["restore", "--no-accounts", &backup]));
+        if run.status.success() {
             assert_closed("complete");
             becomes(true, || scope(board, &cids[2]) == "unshared" && scope(board, &cids[3]) == "open");
             break;
         }
+        assert!(String::from_utf8_lossy(&run.stderr).contains("PINFOLD_TEST_COMMITS"), "{run:?}");
         assert_closed("stopped");
         stops_with_content += usize::from(Login::default().status(board.proxy(), &stat) == 200);
         board.runs("restore --discard; ipfs gc");
