@@ -16,7 +16,7 @@ use pinfold_ipfs::unixfs::node::PbNode;
 use pinfold_ipfs::unixfs::{
     self, Attributes, BlockGetter, BlockSink, DirectoryBuilder, ImportOptions, ImportedDag,
 };
-use pinfold_ipfs::{Block, DirEntry, Ipfs, NodeKind};
+use pinfold_ipfs::{Block, DirEntry, NodeKind};
 use pinfold_state::tree::{ContentRef, Entry, EntryKind, Folder, FolderForm, Node, StoredCid};
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,7 +94,7 @@ impl Files {
     /// collection.
     #[boxed]
     pub async fn content(&self, node: &Node) -> Result<ImportedDag> {
-        let mut sink = LocalSink { ipfs: self.service.local.ipfs().clone(), blocks: Vec::new() };
+        let mut sink = LocalSink { files: self.clone(), blocks: Vec::new() };
         let done = self.build(node, &mut sink).await?;
         sink.flush().await.map(|()| done)
     }
@@ -184,7 +184,7 @@ impl BlockGetter for TimeoutGetter {
 
 /// Stores blocks in this peer's node.
 struct LocalSink {
-    ipfs: Arc<dyn Ipfs>,
+    files: Files,
     blocks: Vec<Block>,
 }
 
@@ -192,7 +192,10 @@ impl LocalSink {
     async fn flush(&mut self) -> Result<()> {
         match std::mem::take(&mut self.blocks) {
             none if none.is_empty() => Ok(()),
-            blocks => self.ipfs.put_blocks(blocks).await,
+            blocks => {
+                self.files.defer_scopes_of_folders(blocks.iter().map(|block| block.cid).collect()).await?;
+                self.files.service.local.ipfs().put_blocks(blocks).await
+            }
         }
     }
 }

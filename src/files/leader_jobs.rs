@@ -1,7 +1,7 @@
 //! The leader's background jobs for the file tree. Pending work is read from the state, so a new leader
 //! resumes it.
 
-use super::pins::pending_scopes::SlowSearches;
+use super::pins::search_schedule::SearchSchedule;
 use super::pins::split::PruningRetry;
 use super::removed::ages::RemovalAges;
 use super::removed::full_board::SpacePressure;
@@ -35,7 +35,7 @@ enum LeaderJob {
     RetryPruning(PruningRetry),
     ConvertPins { failures: u32 },
     ConvertLinks,
-    SettleScopes(SlowSearches),
+    SettleScopes(SearchSchedule),
     Expire(RemovalAges),
     MakeRoom(RemovalAges, SpacePressure),
     DropAbandoned(Vec<Node>),
@@ -71,7 +71,7 @@ impl LeaderJob {
             LeaderJob::RetryPruning(retry) => files.retry_pruning(retry).await,
             LeaderJob::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
             LeaderJob::ConvertLinks => Box::pin(files.convert_links()).await,
-            LeaderJob::SettleScopes(slow) => files.settle_scopes(slow).await,
+            LeaderJob::SettleScopes(schedule) => files.settle_scopes(schedule).await,
             LeaderJob::Expire(ages) => files.expire_restores().await.and(Box::pin(files.expire(ages)).await),
             LeaderJob::MakeRoom(ages, pressure) => Box::pin(files.make_room(ages, pressure)).await,
             LeaderJob::DropAbandoned(seen) => files.drop_abandoned(seen).await,
@@ -97,7 +97,7 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
         (LeaderJob::RetryPruning(PruningRetry::default()), interval),
         (LeaderJob::ConvertPins { failures: 0 }, TICK),
         (LeaderJob::ConvertLinks, TICK),
-        (LeaderJob::SettleScopes(SlowSearches::default()), TICK),
+        (LeaderJob::SettleScopes(SearchSchedule::default()), TICK),
         (LeaderJob::Expire(ages.clone()), interval),
         (LeaderJob::MakeRoom(ages, SpacePressure::new()), interval.min(SPACE_CHECK_INTERVAL)),
         (LeaderJob::DropAbandoned(Vec::new()), ABANDONED_AFTER),

@@ -106,6 +106,8 @@ pub struct Files {
     is_background: bool,
     /// Whether content that is removed or marked private counts as private in links.
     hides_unpublished: bool,
+    /// Whether links are searched even on a board whose Kubo hands any block to whoever asks.
+    searches_beside_kubo: bool,
     /// Whether the caller is restoring, and so may link to the files that restores hide.
     is_restoring: bool,
     /// Whether that restore has a list and no content, and so cannot bring back what was deleted here.
@@ -124,6 +126,7 @@ pub struct FileService {
     locks: locks::LockTable,
     thumbnails: Arc<thumbnails::Thumbnails>,
     bundled: Mutex<rights::reading::BundledFiles>,
+    private_marks: Mutex<rights::private_marks::PrivateMarks>,
     supplied: Mutex<rights::block_guard::SuppliedContent>,
     /// Whether a folder's pin may have been unreadable when it was to be pruned, here or on another leader.
     needs_pruning: AtomicBool,
@@ -149,6 +152,7 @@ impl FileService {
             locks: Default::default(),
             thumbnails: thumbnails::Thumbnails::new(local),
             bundled: Default::default(),
+            private_marks: Default::default(),
             supplied: Default::default(),
             needs_pruning: AtomicBool::new(true),
             receiving: Default::default(),
@@ -185,6 +189,7 @@ impl FileService {
             fixed_time: None,
             is_background: false,
             hides_unpublished: false,
+            searches_beside_kubo: false,
             is_restoring: false,
             has_only_list: false,
             is_adopting: false,

@@ -55,9 +55,11 @@ pub(super) fn set(txn: &mut Transaction, cid: &Cid, widest: Option<UpperScope>) 
 impl Claims {
     /// Has the upper claim show no more than `scope`, now and once it is settled.
     pub(super) fn narrow_upper_scope(&mut self, scope: UpperScope) {
+        if scope == UpperScope::Hidden {
+            self.settle_upper_scope(scope);
+        }
         self.upper.iter_mut().for_each(|claim| claim.scope = claim.scope.max(scope));
-        self.pending_scope =
-            self.pending_scope.map(|widest| widest.max(scope)).filter(|scope| *scope != UpperScope::Hidden);
+        self.pending_scope = self.pending_scope.map(|widest| widest.max(scope));
     }
 
     /// Makes the scope pending, unless it is that already, or hidden.
@@ -71,6 +73,10 @@ impl Claims {
     pub(super) fn settle_upper_scope(&mut self, found: UpperScope) {
         if let Some((claim, widest)) = self.upper.as_mut().zip(self.pending_scope.take()) {
             claim.scope = widest.max(found);
+            // Whoever has marked the pin could not know what it contains.
+            if claim.scope == UpperScope::Hidden && claim.is_plain_pin() {
+                self.shares.pin.iter_mut().for_each(|share| _ = share.public.take_if(|public| *public));
+            }
         }
     }
 }

@@ -58,10 +58,10 @@ impl Proxy {
         }
         let files = self.files(call);
         let view = &files.pins()?;
-        for (cid, options) in cids.iter().zip(&options) {
+        let is_upper_claim = self.makes_upper_claims(call).await?;
+        for (cid, options) in cids.iter().zip(&options).filter(|_| !is_upper_claim) {
             files.check_pinning(*cid, options).await?;
         }
-        let is_upper_claim = self.makes_upper_claims(call).await?;
         if direct && !is_upper_claim {
             self.none_recursive(view, &cids).await?;
         }

@@ -15,6 +15,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::json;
 use pinfold_peer::accounts::Vault;
+use pinfold_state::pending_scopes;
 use pinfold_state::public::{FollowedNames, PublicSettings};
 use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::FrozenState;
@@ -115,6 +116,10 @@ impl BackupService {
             snapshot.left_out.extend(left_out);
         } else {
             snapshot.left_out.push(LeftOut::new("private", PRIVATE));
+            if !pending_scopes::page(tree, None, 1)?.is_empty() {
+                let text = "the pins of an upper cluster that could not be searched for private files yet";
+                snapshot.left_out.push(LeftOut::new("pending_upper_pins", text));
+            }
         }
         if tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID) {
             let text = "whatever an unfinished restore had not brought back";

@@ -153,11 +153,11 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("restore")?;
         let (mut run, mut kept) = (Vec::new(), KeptByPin::default());
-        let mut has_private = false;
+        let mut has_content = false;
         while let Some(SavedFingerprints { open_folder, fingerprints, left_out, deleted }) =
             lists.try_next().await?
         {
-            has_private |= !deleted.is_empty();
+            has_content |= !fingerprints.is_empty() || !deleted.is_empty();
             self.service.placement.hide_garbage(deleted.into_iter().map(|cid| cid.0).collect()).await?;
             if let Some(named) = left_out {
                 self.hide_named_files(named, &mut kept).await?;
@@ -168,7 +168,6 @@ impl Files {
                 None => true,
             };
             if is_private && self.tree.speaks(version::HIDDEN_FILES)? {
-                has_private |= !fingerprints.is_empty();
                 run.extend(fingerprints);
             }
             if run.len() >= SORTED_RUN {
@@ -176,8 +175,8 @@ impl Files {
             }
         }
         self.hide_run(id, run).await?;
-        if has_private {
-            self.defer_unfetched_scopes().await?;
+        if has_content {
+            self.defer_scopes_for_restore().await?;
         }
         Ok(())
     }

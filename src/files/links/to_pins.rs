@@ -99,6 +99,8 @@ impl Files {
 
     /// Refuses a CID unless the caller may change all of its files, and read all of its content.
     async fn check_sharing(&self, cid: Cid) -> Result<()> {
+        // Even on a board, since the link would take the permissions of a hidden pin.
+        self.check_not_pending(&cid)?;
         if self.principal.viewer == Viewer::Board {
             return Ok(());
         }

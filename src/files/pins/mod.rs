@@ -7,7 +7,7 @@
 //! | `replacing` | the same in favour of a new version |
 //! | `upper_pins` | the claim that stands for the pin of an upper cluster |
 //! | `upper_scope` | what such a claim may show |
-//! | `pending_scopes` | the leader decides that later, if the content could not be searched |
+//! | `pending_scopes`, `search_schedule` | the leader decides that later, if the content could not be searched |
 //! | `upper_restores` | what a restore changes about it |
 //! | `bulk` | lists of pins and files |
 //! | `expiry` | ending the claims that have expired |
@@ -26,10 +26,11 @@ pub(super) mod claim_check;
 mod copies;
 pub(super) mod expiry;
 mod folder_copies;
-pub(super) mod pending_scopes;
+mod pending_scopes;
 pub(super) mod pinning;
 mod replacing;
 mod review;
+pub(super) mod search_schedule;
 mod separation;
 pub(super) mod split;
 mod unpinning;

@@ -1,26 +1,26 @@
 //! The leader settles [pending scopes](pinfold_state::pending_scopes) once it can search their content. Until then, such a
 //! pin neither opens nor closes anything.
 
+use super::search_schedule::SearchSchedule;
 use super::upper_scope::{Search, SHORT_SEARCH};
+use crate::rights::access::forms_of;
 use crate::Files;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid};
 use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
 use pinfold_state::{pending_scopes, version, Command, Pin, PinMode};
-use std::collections::HashSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long the leader searches a whole copy before it hides the pin.
 const LONG_SEARCH: Duration = Duration::from_secs(600);
-/// The most pins that [`SlowSearches`] remembers.
-const MAX_SLOW: usize = 10_000;
 
-/// The pins without a whole copy whose search has failed. They wait for such a copy, so that they delay no others.
-#[derive(Default)]
-pub(crate) struct SlowSearches(HashSet<Cid>);
+/// Whether a record has an upper claim that is neither hidden nor pending.
+pub(super) fn shows_anything(pin: &Pin) -> bool {
+    pin.upper_claim().is_some_and(|claim| claim.scope != UpperScope::Hidden)
+}
 
 impl Files {
     pub(super) fn has_pending_scopes(&self) -> bool {
@@ -38,6 +38,49 @@ impl Files {
         pin.upper_pin().is_some() && pending_scopes::without_pending_pin(&self.tree, pin.clone()) == Ok(None)
     }
 
+    /// Refuses a new claim or mark that would show the content of a pending pin before it has been searched.
+    pub(crate) fn check_not_pending(&self, cid: &Cid) -> Result<()> {
+        for form in forms_of(cid) {
+            if self.service.local.find(&form)?.is_some_and(|pin| self.is_only_pending(&pin)) {
+                return Err(Error::conflict(format!(
+                    "{cid} is kept for an upper cluster, and could not be searched for private files yet: start all \
+                     boards, end any unfinished restore, and try again"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the scopes of the upper claims on these CIDs pending, unless a board has their first block.
+    #[boxed]
+    pub(crate) async fn defer_unfetched_scopes(&self, cids: Vec<Cid>) -> Result<()> {
+        if cids.is_empty() || !self.has_pending_scopes() {
+            return Ok(());
+        }
+        let is_stored = self.are_on_boards(&cids).await;
+        let absent = cids.into_iter().zip(is_stored).filter(|(_, is_stored)| !is_stored);
+        match Vec::from_iter(absent.map(|(cid, _)| StoredCid(cid))) {
+            none if none.is_empty() => Ok(()),
+            absent => self.change_upper_claims(UpperPinChange::Defer(absent)).await,
+        }
+    }
+
+    /// Call this before the computed blocks of folders are stored. An upper pin may have been waiting for one of them, and
+    /// could not be searched without it.
+    pub(crate) async fn defer_scopes_of_folders(&self, folders: Vec<Cid>) -> Result<()> {
+        let mut pinned = Vec::new();
+        for form in folders.iter().flat_map(forms_of) {
+            pinned.extend(self.service.local.find(&form)?.filter(shows_anything).map(|pin| pin.cid));
+        }
+        self.defer_unfetched_scopes(pinned).await
+    }
+
+    /// For each block, whether some board says that it has it.
+    pub(super) async fn are_on_boards(&self, cids: &[Cid]) -> Vec<bool> {
+        let answers = self.service.placement.ask_for_blocks(cids).await;
+        (0..cids.len()).map(|n| answers.iter().flatten().any(|has| has.get(n) == Some(&true))).collect()
+    }
+
     /// The most that the upper claim of a record shows, now or once it is settled.
     pub(super) fn widest_scope(&self, pin: &Pin) -> Result<Option<UpperScope>> {
         Ok(pending_scopes::widest(&self.tree, pin)?.or(pin.upper_claim().map(|claim| claim.scope)))
@@ -53,14 +96,12 @@ impl Files {
 
     /// A failure of one pin does not stop the others.
     #[boxed]
-    pub(crate) async fn settle_scopes(&self, slow: &mut SlowSearches) -> Result<()> {
-        if slow.0.len() >= MAX_SLOW {
-            slow.0.clear();
-        }
+    pub(crate) async fn settle_scopes(&self, schedule: &mut SearchSchedule) -> Result<()> {
+        schedule.forget_stale(Instant::now());
         let (mut pages, mut settled) = (self.pending_pages(), Ok(()));
         while let Some(cids) = pages.try_next().await? {
             // Until its files are back, all that a restore keeps looks private.
-            if self.tree.hides_restored()? {
+            if !self.tree.restores()?.is_empty() {
                 break;
             }
             let mut pins = Vec::new();
@@ -71,36 +112,40 @@ impl Files {
                 }
             }
             for (pin, summary) in pins.iter().zip(self.summaries_of(&pins).await) {
-                settled = settled.and(self.try_to_settle(pin, summary.copies > 0, slow).await);
+                let is_whole = summary.copies > 0 && pin.mode == PinMode::Recursive;
+                if (is_whole || !self.may_miss_blocks()?)
+                    && schedule.is_due(pin.cid, is_whole, Instant::now())
+                {
+                    let tried = self.try_to_settle(pin.cid, is_whole).await;
+                    schedule.note(pin.cid, tried.is_ok(), Instant::now());
+                    settled = settled.and(tried.map_err(|error| error.context(pin.cid.to_string())));
+                }
             }
         }
         settled
     }
 
-    async fn try_to_settle(&self, pin: &Pin, is_whole: bool, slow: &mut SlowSearches) -> Result<()> {
-        if !is_whole && (slow.0.contains(&pin.cid) || self.may_miss_blocks()?) {
-            return Ok(());
-        }
-        let limit = if is_whole { LONG_SEARCH } else { SHORT_SEARCH };
-        let (scope, search) = self.judge_upper_pin(pin.cid, limit).await?;
-        let scope = match search {
-            _ if self.tree.hides_restored()? => return Ok(()),
-            Search::Complete => scope,
-            // Nothing will ever fetch the folders below a direct pin.
-            Search::Missed if is_whole && pin.mode == PinMode::Direct => scope,
-            Search::Missed => return Ok(()),
-            Search::Failed(_) if !is_whole => {
-                slow.0.insert(pin.cid);
-                return Ok(());
-            }
-            Search::Failed(error) if [Kind::Timeout, Kind::TooLarge].contains(&error.kind()) => {
-                log::warn!(target: "cluster", "the upper pin of {} is hidden, since it is too large to search: {error}", pin.cid);
+    async fn try_to_settle(&self, cid: Cid, is_whole: bool) -> Result<()> {
+        let (limit, began) = (if is_whole { LONG_SEARCH } else { SHORT_SEARCH }, Instant::now());
+        let scope = match self.judge_pending_pin(cid, limit).await? {
+            _ if !self.tree.restores()?.is_empty() => return Ok(()),
+            (scope, Search::Complete) => scope,
+            (_, Search::Missed) => return Ok(()),
+            // One block that does not arrive is a timeout too.
+            (_, Search::Failed(error))
+                if error.kind() == Kind::TooLarge || began.elapsed() >= LONG_SEARCH =>
+            {
+                log::warn!(target: "cluster", "the upper pin of {cid} is hidden, since it is too large to search: {error}");
                 UpperScope::Hidden
             }
-            Search::Failed(error) => return Err(error.context(format!("the upper pin of {}", pin.cid))),
+            (_, Search::Failed(error)) => return Err(error),
         };
-        slow.0.remove(&pin.cid);
-        self.settle_scope(pin.cid, scope).await
+        self.settle_scope(cid, scope).await
+    }
+
+    /// The board that has made the pin may have searched its links, so this one does even beside Kubo.
+    pub(super) async fn judge_pending_pin(&self, cid: Cid, limit: Duration) -> Result<(UpperScope, Search)> {
+        Files { searches_beside_kubo: true, ..self.clone() }.judge_upper_pin(cid, limit).await
     }
 
     async fn settle_scope(&self, cid: Cid, scope: UpperScope) -> Result<()> {

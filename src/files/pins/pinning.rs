@@ -37,6 +37,9 @@ impl Files {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);
         }
+        if publishes && !self.is_restoring {
+            self.check_not_pending(cid)?;
+        }
         let mut has_checked = false;
         for cid in crate::rights::access::forms_of(cid) {
             let is_open = self.has_open_claim(&cid)?;

@@ -38,7 +38,12 @@ impl Files {
         local.check_writable()?;
         local.catch_up().await?;
         let mut options = PinOptions { mode: wanted.mode, ..PinOptions::default() };
-        self.check_pinning(cid, &options).await?;
+        // Unlike other pins, this one may be made while its content is missing, since its scope can wait.
+        self.principal.check_admin("pin")?;
+        self.check_content(cid).await?;
+        if wanted.mode == PinMode::Recursive {
+            self.search_linked(cid, true).await?;
+        }
         let (record, mut is_kept) = (local.find(&cid)?, false);
         if let Some(record) = &record {
             let is_deep_enough = record.mode == PinMode::Recursive || wanted.mode == PinMode::Direct;
@@ -53,7 +58,9 @@ impl Files {
         let mut preferred = Vec::new();
         if let Some(source) = wanted.pin_update.filter(|_| record.is_none()) {
             let updated = pins.updated(cid, source, &options).await?;
-            pin.set_mark(updated.private_mark());
+            // The update of a hidden pin gets a private mark, but a pending one only looks hidden.
+            let pending = local.find(&source)?.filter(|source| self.is_only_pending(source));
+            pin.set_mark(pending.as_ref().unwrap_or(&updated).private_mark());
             (pin.pin_update, preferred) = (updated.pin_update, updated.allocations);
         }
         match &record {

@@ -1,6 +1,7 @@
 //! An upper cluster may pin its content again before a restore has told this cluster what is private. Such pins must not
 //! show what the restore brings.
 
+use super::pending_scopes::shows_anything;
 use super::upper_scope::{Search, SHORT_SEARCH};
 use crate::rights::access::forms_of;
 use crate::Files;
@@ -9,32 +10,19 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_peer::principal::Principal;
-use pinfold_state::tree::{hides_anything, Lookup as _, RestoreId, RestoreLookup as _, StoredCid, Viewer};
-use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
+use pinfold_state::tree::{hides_anything, Lookup as _, RestoreId, RestoreLookup as _, Viewer};
+use pinfold_state::upper_pins::UpperScope;
 use pinfold_state::{Command, Pin};
 
-fn shows_anything(pin: &Pin) -> bool {
-    pin.upper_claim().is_some_and(|claim| claim.scope != UpperScope::Hidden)
-}
-
 impl Files {
-    /// Makes the scopes of the upper claims pending whose content has not arrived. Call it before a restore sends private files.
+    /// Makes the scopes of all upper claims pending whose content has not arrived. Call it before a restore sends any.
     #[boxed]
-    pub(crate) async fn defer_unfetched_scopes(&self) -> Result<()> {
-        if !self.has_pending_scopes() {
-            return Ok(());
-        }
+    pub(crate) async fn defer_scopes_for_restore(&self) -> Result<()> {
         let upper =
             |pins: Vec<Pin>| Vec::from_iter(pins.into_iter().filter(shows_anything).map(|pin| pin.cid));
         let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, upper);
         while let Some(cids) = pages.try_next().await? {
-            let answers = self.service.placement.ask_for_blocks(&cids).await;
-            let is_stored = |n: usize| answers.iter().flatten().any(|has| has.get(n) == Some(&true));
-            let absent =
-                Vec::from_iter((0..cids.len()).filter(|n| !is_stored(*n)).map(|n| StoredCid(cids[n])));
-            if !absent.is_empty() {
-                self.change_upper_claims(UpperPinChange::Defer(absent)).await?;
-            }
+            self.defer_unfetched_scopes(cids).await?;
         }
         Ok(())
     }
@@ -43,18 +31,21 @@ impl Files {
     #[boxed]
     pub(crate) async fn narrow_restored_scopes(&self, restore: RestoreId, is_complete: bool) -> Result<()> {
         self.hide_restored_upper_claims(restore).await?;
-        if !self.tree.hides_restored()? {
-            return Ok(());
-        }
         let mut pages = self.pending_pages();
         while let Some(cids) = pages.try_next().await? {
-            for cid in cids {
+            for (cid, is_stored) in cids.iter().zip(self.are_on_boards(&cids).await) {
                 // After a whole restore, the leader learns the rest from the files.
-                if !is_complete || self.tree.is_hidden_by_restore(&cid)? {
-                    let (scope, search) = self.judge_upper_pin(cid, SHORT_SEARCH).await?;
-                    let has_failed = matches!(search, Search::Failed(_));
-                    self.narrow_upper_claim(cid, if has_failed { UpperScope::Hidden } else { scope }).await?;
+                let may_lack_files = is_stored && !is_complete;
+                if !may_lack_files && !self.tree.is_hidden_by_restore(cid)? {
+                    continue;
                 }
+                let scope = match self.judge_pending_pin(*cid, SHORT_SEARCH).await? {
+                    (_, Search::Failed(_)) => UpperScope::Hidden,
+                    // Nothing says which of the files that have not come back were removed or marked private.
+                    (scope, _) if may_lack_files => scope.max(UpperScope::Unshared),
+                    (scope, _) => scope,
+                };
+                self.narrow_upper_claim(*cid, scope).await?;
             }
         }
         Ok(())

@@ -38,8 +38,9 @@ impl Files {
 
     /// The widest scope that agrees with what a search has found, and how that search has ended.
     pub(super) async fn judge_upper_pin(&self, cid: Cid, limit: Duration) -> Result<(UpperScope, Search)> {
-        let (outsider, reader) =
-            (self.service.outsider(), self.service.view(Principal::admin(Viewer::Other)));
+        let [outsider, reader] =
+            [self.service.outsider(), self.service.view(Principal::admin(Viewer::Other))]
+                .map(|view| Files { searches_beside_kubo: self.searches_beside_kubo, ..view });
         let (files, other) = (outsider.clone(), reader.clone());
         let (is_withheld, is_restricted) = runtime::unblock(move || {
             Ok::<_, Error>((files.is_withheld_root(&cid)?, other.is_restricted_root(&cid)?))
@@ -100,14 +101,16 @@ impl Files {
             Ok(_) => return Ok(Some(Search::Complete)),
         };
         let files = self.clone();
-        let has_withheld = runtime::unblock(move || files.may_hide_files()).await?;
+        let has_withheld =
+            runtime::unblock(move || Ok::<_, Error>(files.may_hide_files()? || files.has_private_marks()?))
+                .await?;
         Ok(Some(if has_withheld { search } else { Search::Complete }))
     }
 
-    /// Whether a block that no board in reach has may yet come from a board, or from a backup with private files.
+    /// Whether a block that no board in reach has may yet come from a board, or from a backup.
     pub(super) fn may_miss_blocks(&self) -> Result<bool> {
         let local = &self.service.local;
         Ok(local.consensus().answering_holders().len() < local.holder_ids().len()
-            || self.tree.hides_restored()?)
+            || !self.tree.restores()?.is_empty())
     }
 }

@@ -139,10 +139,14 @@ impl Files {
     /// Refuses an archive of a DAG that has a private file or folder in it, or a new claim on one. With
     /// `asks_boards`, the blocks of other boards are read too.
     pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
-        self.search_linked(root, asks_boards).await.map(drop)
+        let is_complete = self.search_linked(root, asks_boards).await?;
+        if asks_boards && !is_complete {
+            self.check_not_pending(&root)?;
+        }
+        Ok(())
     }
 
-    /// The same, and returns whether it has found all the blocks that it had to read.
+    /// The same, but only for what is there. Returns whether it has found all the blocks that it had to read.
     #[boxed]
     pub(crate) async fn search_linked(&self, root: Cid, asks_boards: bool) -> Result<bool> {
         if self.has_unpinned(&root) || !self.guards_below(&root).await? {
@@ -213,7 +217,7 @@ impl Files {
         }
         match extent {
             ReadExtent::Entry => Ok(()),
-            ReadExtent::Archive { asks_boards } => self.check_linked(found, asks_boards).await,
+            ReadExtent::Archive { asks_boards } => self.search_linked(found, asks_boards).await.map(drop),
         }
     }
 
@@ -261,7 +265,8 @@ impl Files {
     /// Whether stored blocks have to be judged. Kubo hands any block to whoever asks, so it has no use there.
     pub(crate) async fn guards_links(&self) -> Result<bool> {
         let (ipfs, files) = (self.service.local.ipfs(), self.clone());
-        if self.principal.viewer == Viewer::Board || ipfs.embedded().is_none() && ipfs.away().is_none() {
+        let is_beside_kubo = ipfs.embedded().is_none() && ipfs.away().is_none();
+        if self.principal.viewer == Viewer::Board || is_beside_kubo && !self.searches_beside_kubo {
             return Ok(false);
         }
         runtime::unblock(move || Ok(files.hides_unpublished || files.may_hide_files()?)).await

@@ -15,6 +15,7 @@
 //! | `read_grant` | whether a running download may go on |
 //! | `quota` | what counts towards a quota |
 //! | `public` | marks for the public network |
+//! | `private_marks` | whether any pin is marked private |
 //! | `shared_copies` | what is still served of a private mirror |
 
 pub(super) mod access;
@@ -26,6 +27,7 @@ pub(crate) mod left_out;
 pub(crate) mod linking;
 pub(super) mod moving;
 pub(super) mod pin_view;
+pub(super) mod private_marks;
 mod public;
 pub(super) mod quota;
 pub(super) mod read_grant;

@@ -54,6 +54,13 @@ fn folders_on_a_board_that_is_off_are_judged_when_it_returns() {
             record(&maker, &lower.peers[0], folder);
             assert!(is_listed(&tim, &lower.peers[0], folder));
         }
+        let (board, restricted) = (&lower.peers[0], &folders[0]);
+        for request in [format!("POST /public/{restricted}"), format!("POST /pins/{restricted}")] {
+            let (_, answer) = tim.ask(board, &request, "");
+            assert!(answer.contains("could not be searched"), "{request}: {answer}");
+        }
+        board.refuses(&["share", restricted], "could not be searched");
+        assert!(tim.ask(board, "GET /backup", "").1.contains("pending_upper_pins"));
         lower.peers[2].start(&["daemon"]);
         let (board, [restricted, removed, common]) = (&lower.peers[0], &folders);
         for (folder, wanted) in folders.iter().zip(["hidden", "unshared", "open"]) {
@@ -139,4 +146,80 @@ fn a_restore_that_stops_anywhere_opens_nothing_even_if_it_is_discarded() {
         assert_closed("discarded");
     }
     assert!(stops_with_content > 0);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_whose_block_was_collected_is_judged_when_that_is_computed_again() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [_, tim] = add_admins(board);
+    board.runs("mkdir common");
+    let folders = ["Ann", "common"].map(|path| {
+        board.put(&format!("{path}/file"), path);
+        cid_at(board, path)
+    });
+    board.does(&["ipfs", "gc"]);
+    for (path, cid) in ["Ann", "common"].into_iter().zip(&folders) {
+        record(&Login::default(), board, cid);
+        assert_eq!(scope(board, cid), "open");
+        cid_at(board, path);
+        assert_eq!(reads(&tim, board, &format!("{cid}/file")), path == "common");
+    }
+    becomes(true, || scope(board, &folders[1]) == "open" && !is_listed(&tim, board, &folders[0]));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_mark_counts_while_a_board_is_off() {
+    let mut lower = Cluster::of(3);
+    let last = &lower.peers[2];
+    last.runs("mkdir folder");
+    let (file, folder) = (last.put("folder/file", "not for strangers"), cid_at(last, "folder"));
+    lower.peers[2].stop();
+    let (board, unknown) = (&lower.peers[0], crate::support::cluster::cid_of(1));
+    let unknown = cid::Cid::new_v1(0x70, *unknown.parse::<cid::Cid>().expect("a CID").hash()).to_string();
+    record(&Login::default(), board, &unknown);
+    assert_eq!(scope(board, &unknown), "open");
+    board.does(&["private", &file]);
+    record(&Login::default(), board, &folder);
+    lower.peers[2].start(&["daemon"]);
+    becomes("unshared".to_owned(), || scope(&lower.peers[0], &folder));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_publishes_no_removed_file_whether_it_ends_or_is_discarded() {
+    let saved = opened();
+    let (cid, backup) = (saved.peers[0].put("draft", "removed"), saved.local("backup", &[]));
+    saved.peers[0].runs("rm draft");
+    saved.peers[0].does(&["backup", "--content", &backup]);
+    for is_discarded in [false, true] {
+        let mut lower = opened();
+        lower.peers[0].split_batches();
+        let (board, restore) = (&lower.peers[0], ["restore", "--no-accounts", &backup]);
+        record(&Login::default(), board, &cid);
+        if is_discarded {
+            board.stopping_after(1, || board.refuses(&restore, "PINFOLD_TEST_COMMITS"));
+            board.wait_status(&cid, "pinned", 1);
+            board.runs("restore --discard");
+        } else {
+            board.does(&restore);
+        }
+        becomes("unshared".to_owned(), || scope(board, &cid));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_update_of_a_pending_pin_gets_no_private_mark() {
+    let (_saved, lower, backup, cids) = pinned_before_restore();
+    let board = &lower.peers[0];
+    board.stopping_after(3, || board.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+    let next = board.add_bytes("next", "the next version", &["--no-pin"]);
+    let update = format!("POST /api/v0/pin/update?arg={}&arg={next}&unpin=false", cids[3]);
+    assert_eq!(scope(board, &cids[3]), "hidden");
+    assert_eq!(Login::default().with("X-Pinfold-Composite", "1").status(board.proxy(), &update), 200);
+    let pin = board.json("GET", &format!("/allocations/{next}"));
+    assert_eq!(pin["metadata"], serde_json::json!({"pinfold.upper-pin": "open"}));
 }

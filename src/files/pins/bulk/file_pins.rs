@@ -93,7 +93,7 @@ impl Importer {
     ) -> Result<Option<ReadyPin>> {
         let (tree, existing) = (&self.files.tree, self.files.service.local.find(&pin.cid)?);
         // A claim shows nothing, so any admin may continue it.
-        if !existing.as_ref().map_or(Ok(false), |old| tree.is_only_restored(old))? {
+        if !self.files.deciding_record(&pin.cid)?.map_or(Ok(false), |old| tree.is_only_restored(&old))? {
             self.files.for_import_claims().check_claim(&pin.cid, pin.mark())?;
         }
         // If the entries with the mark do not come back, the end of the import would give it to their copies.

@@ -270,6 +270,18 @@ fn only_a_pending_pin_is_ignored_and_never_the_other_claims_on_its_cid() {
     assert_eq!(world.tree.0.get(Table::Meta, &key), Ok(None));
 }
 
+#[test]
+fn a_public_mark_ends_when_a_pending_pin_turns_out_hidden() {
+    for (found, keeps_mark) in [(UpperScope::Unshared, true), (UpperScope::Hidden, false)] {
+        let (mut world, a) = (world(), StoredCid(cid("a")));
+        world.pin(upper(UpperScope::Open));
+        world.command(Command::Public(PublicChange::MarkPin(a, true))).expect("accepted");
+        change(&mut world, UpperPinChange::Defer(vec![a]));
+        change(&mut world, UpperPinChange::Settle(a, found));
+        assert_eq!(is_shared(&world, PublicScope::Marked), keeps_mark, "{found:?}");
+    }
+}
+
 /// The claims that a CID should have.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Expected {
