@@ -92,11 +92,18 @@ impl Files {
 
     /// The DAG of any node. A modified folder's blocks are built on this peer and last until the next garbage
     /// collection.
-    #[boxed]
     pub async fn content(&self, node: &Node) -> Result<ImportedDag> {
-        let mut sink = LocalSink { files: self.clone(), blocks: Vec::new() };
+        Ok(self.content_with_root(node).await?.0)
+    }
+
+    /// The same, with the first block if that was built. A board without a majority may not store it.
+    #[boxed]
+    pub async fn content_with_root(&self, node: &Node) -> Result<(ImportedDag, Option<Bytes>)> {
+        let mut sink = LocalSink { files: self.clone(), blocks: Vec::new(), last: None };
         let done = self.build(node, &mut sink).await?;
-        sink.flush().await.map(|()| done)
+        sink.flush().await?;
+        let root = sink.last.filter(|block| block.cid == done.cid).map(|block| block.data);
+        Ok((done, root))
     }
 
     fn build<'a>(&'a self, node: &'a Node, sink: &'a mut LocalSink) -> BoxFuture<'a, Result<ImportedDag>> {
@@ -186,6 +193,7 @@ impl BlockGetter for TimeoutGetter {
 struct LocalSink {
     files: Files,
     blocks: Vec<Block>,
+    last: Option<Block>,
 }
 
 impl LocalSink {
@@ -193,7 +201,7 @@ impl LocalSink {
         match std::mem::take(&mut self.blocks) {
             none if none.is_empty() => Ok(()),
             blocks => {
-                self.files.defer_scopes_of_folders(blocks.iter().map(|block| block.cid).collect()).await?;
+                let blocks = self.files.admit_folder_blocks(blocks).await?;
                 self.files.service.local.ipfs().put_blocks(blocks).await
             }
         }
@@ -203,6 +211,7 @@ impl LocalSink {
 #[async_trait]
 impl BlockSink for LocalSink {
     async fn put(&mut self, block: Block) -> Result<()> {
+        self.last = Some(block.clone());
         self.blocks.push(block);
         match self.blocks.len() {
             BLOCKS_PER_WRITE.. => self.flush().await,

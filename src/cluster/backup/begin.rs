@@ -71,6 +71,7 @@ impl BackupService {
             return Ok(first.boxed());
         }
         files.renew_restore(id).await?;
+        files.defer_scopes_for_restore().await?;
         let has_begun = earlier.is_some_and(|(_, restore)| restore.pins > 0);
         // The CIDs may be those of private files.
         if !has_begun || *files.viewer() != Viewer::Board {

@@ -153,11 +153,9 @@ impl Files {
     ) -> Result<()> {
         self.principal.check_admin("restore")?;
         let (mut run, mut kept) = (Vec::new(), KeptByPin::default());
-        let mut has_content = false;
         while let Some(SavedFingerprints { open_folder, fingerprints, left_out, deleted }) =
             lists.try_next().await?
         {
-            has_content |= !fingerprints.is_empty() || !deleted.is_empty();
             self.service.placement.hide_garbage(deleted.into_iter().map(|cid| cid.0).collect()).await?;
             if let Some(named) = left_out {
                 self.hide_named_files(named, &mut kept).await?;
@@ -174,11 +172,7 @@ impl Files {
                 self.hide_run(id, std::mem::take(&mut run)).await?;
             }
         }
-        self.hide_run(id, run).await?;
-        if has_content {
-            self.defer_scopes_for_restore().await?;
-        }
-        Ok(())
+        self.hide_run(id, run).await
     }
 
     async fn hide_run(&self, id: RestoreId, mut run: Vec<u64>) -> Result<()> {

@@ -424,10 +424,22 @@ impl FileService {
             checked.summary.lines += 1;
             checked.summary.malformed += u64::from(wanted.is_err());
             if let Some((pin, saved)) = wanted.as_ref().ok().zip(upper) {
-                if self.local.find(&pin.cid)?.is_some_and(|record| record.upper_claim().is_some()) {
-                    checked.upper_scopes.push((pin.cid, saved.scope));
+                if let Some(widest) = files.widest_scope(&pin.cid)? {
+                    let narrows = widest < saved.scope;
+                    if narrows {
+                        let text = format!(
+                            "the upper pin of {} is now hidden or unshared, as it was saved",
+                            pin.cid
+                        );
+                        checked.summary.notes.push(LineNote { line, text });
+                        checked.upper_scopes.push((pin.cid, saved.scope));
+                    }
                     if pin.upper_pin().is_some() {
-                        checked.summary.unchanged += 1;
+                        *(if narrows {
+                            &mut checked.summary.changed
+                        } else {
+                            &mut checked.summary.unchanged
+                        }) += 1;
                         continue;
                     }
                 }

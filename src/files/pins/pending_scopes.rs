@@ -8,7 +8,8 @@ use crate::Files;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime::boxed;
+use pinfold_base::runtime::{self, boxed};
+use pinfold_ipfs::Block;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid};
 use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
 use pinfold_state::{pending_scopes, version, Command, Pin, PinMode};
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 
 /// How long the leader searches a whole copy before it hides the pin.
 const LONG_SEARCH: Duration = Duration::from_secs(600);
+/// How long the reader of a folder waits for a pin to become pending.
+const DEFERRAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether a record has an upper claim that is neither hidden nor pending.
 pub(super) fn shows_anything(pin: &Pin) -> bool {
@@ -51,39 +54,47 @@ impl Files {
         Ok(())
     }
 
-    /// Makes the scopes of the upper claims on these CIDs pending, unless a board has their first block.
-    #[boxed]
-    pub(crate) async fn defer_unfetched_scopes(&self, cids: Vec<Cid>) -> Result<()> {
+    /// Makes the scopes of the upper claims on these CIDs pending.
+    pub(super) async fn defer_scopes(&self, cids: &[Cid]) -> Result<()> {
         if cids.is_empty() || !self.has_pending_scopes() {
             return Ok(());
         }
-        let is_stored = self.are_on_boards(&cids).await;
-        let absent = cids.into_iter().zip(is_stored).filter(|(_, is_stored)| !is_stored);
-        match Vec::from_iter(absent.map(|(cid, _)| StoredCid(cid))) {
-            none if none.is_empty() => Ok(()),
-            absent => self.change_upper_claims(UpperPinChange::Defer(absent)).await,
-        }
+        self.change_upper_claims(UpperPinChange::Defer(cids.iter().copied().map(StoredCid).collect())).await
     }
 
-    /// Call this before the computed blocks of folders are stored. An upper pin may have been waiting for one of them, and
-    /// could not be searched without it.
-    pub(crate) async fn defer_scopes_of_folders(&self, folders: Vec<Cid>) -> Result<()> {
+    /// Takes the computed blocks of folders, and returns those that may be stored. An upper pin that has been waiting for
+    /// one of them could not be searched, so it has to become pending first.
+    #[boxed]
+    pub(crate) async fn admit_folder_blocks(&self, mut blocks: Vec<Block>) -> Result<Vec<Block>> {
         let mut pinned = Vec::new();
-        for form in folders.iter().flat_map(forms_of) {
+        for form in blocks.iter().flat_map(|block| forms_of(&block.cid)) {
             pinned.extend(self.service.local.find(&form)?.filter(shows_anything).map(|pin| pin.cid));
         }
-        self.defer_unfetched_scopes(pinned).await
+        if pinned.is_empty() || !self.has_pending_scopes() || !self.withholds_anything().await? {
+            return Ok(blocks);
+        }
+        let mut is_here = self.service.placement.are_stored(pinned.clone()).await?.into_iter();
+        pinned.retain(|_| is_here.next() != Some(true));
+        let waiting = self.on_no_known_board(pinned).await;
+        // The CIDs of folders can be computed without a majority.
+        let deferral = runtime::timeout(DEFERRAL_TIMEOUT, "the other boards", self.defer_scopes(&waiting));
+        if !self.service.local.consensus().quorum().is_there() || deferral.await.is_err() {
+            blocks.retain(|block| waiting.iter().all(|cid| cid.hash() != block.cid.hash()));
+        }
+        Ok(blocks)
     }
 
-    /// For each block, whether some board says that it has it.
-    pub(super) async fn are_on_boards(&self, cids: &[Cid]) -> Vec<bool> {
-        let answers = self.service.placement.ask_for_blocks(cids).await;
-        (0..cids.len()).map(|n| answers.iter().flatten().any(|has| has.get(n) == Some(&true))).collect()
+    /// Those of these blocks that no board has confirmed.
+    pub(super) async fn on_no_known_board(&self, cids: Vec<Cid>) -> Vec<Cid> {
+        let answers = self.service.placement.ask_for_blocks(&cids).await;
+        let is_stored = |n: usize| answers.iter().flatten().any(|has| has.get(n) == Some(&true));
+        cids.into_iter().enumerate().filter(|(n, _)| !is_stored(*n)).map(|(_, cid)| cid).collect()
     }
 
-    /// The most that the upper claim of a record shows, now or once it is settled.
-    pub(super) fn widest_scope(&self, pin: &Pin) -> Result<Option<UpperScope>> {
-        Ok(pending_scopes::widest(&self.tree, pin)?.or(pin.upper_claim().map(|claim| claim.scope)))
+    /// The most that the upper claim on a CID shows, now or once it is settled.
+    pub(super) fn widest_scope(&self, cid: &Cid) -> Result<Option<UpperScope>> {
+        let Some(pin) = self.service.local.find(cid)? else { return Ok(None) };
+        Ok(pending_scopes::widest(&self.tree, &pin)?.or(pin.upper_claim().map(|claim| claim.scope)))
     }
 
     pub(super) fn pending_pages(&self) -> BoxStream<'_, Result<Vec<Cid>>> {

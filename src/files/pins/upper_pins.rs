@@ -10,7 +10,7 @@ use cid::Cid;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_peer::pins::options::PinOptions;
-use pinfold_state::tree::{StoredCid, Viewer};
+use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID};
 use pinfold_state::upper_pins::{is_unrecorded, UpperPinChange, UpperScope};
 use pinfold_state::{version, Command, Pin, PinMode};
 
@@ -78,7 +78,9 @@ impl Files {
     /// Commits a pin as an upper claim, with the scope that its content allows.
     async fn commit_upper_pin(&self, mut pin: Pin) -> Result<()> {
         let (mut scope, search) = self.judge_upper_pin(pin.cid, SHORT_SEARCH).await?;
-        let is_doubtful = matches!(search, Search::Missed | Search::Failed(_));
+        // A restore sends blocks before it says which of them are removed or marked private.
+        let is_restoring = self.tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID);
+        let is_doubtful = scope != UpperScope::Hidden && is_restoring || !matches!(search, Search::Complete);
         if is_doubtful && self.has_pending_scopes() {
             pin.make_upper_pin(scope);
             return self.change_upper_claims(UpperPinChange::AddPending(pin.encode())).await;
@@ -100,8 +102,7 @@ impl Files {
         if !self.has_pending_scopes() {
             return self.narrow_by_pinning(cid, scope).await;
         }
-        let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
-        if self.widest_scope(&pin)?.is_none_or(|widest| widest >= scope) {
+        if self.widest_scope(&cid)?.is_none_or(|widest| widest >= scope) {
             return Ok(());
         }
         self.change_upper_claims(UpperPinChange::Narrow(StoredCid(cid), scope)).await

@@ -13,16 +13,18 @@ use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{hides_anything, Lookup as _, RestoreId, RestoreLookup as _, Viewer};
 use pinfold_state::upper_pins::UpperScope;
 use pinfold_state::{Command, Pin};
+use std::collections::HashSet;
 
 impl Files {
     /// Makes the scopes of all upper claims pending whose content has not arrived. Call it before a restore sends any.
     #[boxed]
-    pub(crate) async fn defer_scopes_for_restore(&self) -> Result<()> {
+    pub async fn defer_scopes_for_restore(&self) -> Result<()> {
+        self.principal.check_admin("restore")?;
         let upper =
             |pins: Vec<Pin>| Vec::from_iter(pins.into_iter().filter(shows_anything).map(|pin| pin.cid));
         let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, upper);
         while let Some(cids) = pages.try_next().await? {
-            self.defer_unfetched_scopes(cids).await?;
+            self.defer_scopes(&self.on_no_known_board(cids).await).await?;
         }
         Ok(())
     }
@@ -33,9 +35,10 @@ impl Files {
         self.hide_restored_upper_claims(restore).await?;
         let mut pages = self.pending_pages();
         while let Some(cids) = pages.try_next().await? {
-            for (cid, is_stored) in cids.iter().zip(self.are_on_boards(&cids).await) {
+            let absent = HashSet::<Cid>::from_iter(self.on_no_known_board(cids.clone()).await);
+            for cid in &cids {
                 // After a whole restore, the leader learns the rest from the files.
-                let may_lack_files = is_stored && !is_complete;
+                let may_lack_files = !is_complete && !absent.contains(cid);
                 if !may_lack_files && !self.tree.is_hidden_by_restore(cid)? {
                     continue;
                 }

@@ -100,11 +100,13 @@ impl Files {
             Ok(false) if could_miss || self.may_miss_blocks()? => Search::Missed,
             Ok(_) => return Ok(Some(Search::Complete)),
         };
+        Ok(Some(if self.withholds_anything().await? { search } else { Search::Complete }))
+    }
+
+    /// False if no upper pin can show too much.
+    pub(super) async fn withholds_anything(&self) -> Result<bool> {
         let files = self.clone();
-        let has_withheld =
-            runtime::unblock(move || Ok::<_, Error>(files.may_hide_files()? || files.has_private_marks()?))
-                .await?;
-        Ok(Some(if has_withheld { search } else { Search::Complete }))
+        runtime::unblock(move || Ok(files.may_hide_files()? || files.has_private_marks()?)).await
     }
 
     /// Whether a block that no board in reach has may yet come from a board, or from a backup.

@@ -45,12 +45,13 @@ pub(super) struct EntryWalk<'b> {
     /// Packed, because a [`Cid`] takes four times the space.
     waiting: Vec<Vec<u8>>,
     seen: FingerprintSet,
-    has_missed_blocks: bool,
+    /// The first block that was not there.
+    missed: Option<Cid>,
 }
 
 impl<'b> EntryWalk<'b> {
     pub(super) fn new(blocks: &'b dyn BlockGetter) -> Self {
-        EntryWalk { blocks, waiting: Vec::new(), seen: FingerprintSet::default(), has_missed_blocks: false }
+        EntryWalk { blocks, waiting: Vec::new(), seen: FingerprintSet::default(), missed: None }
     }
 
     pub(super) async fn descend(&mut self, cids: Vec<Cid>) -> Result<()> {
@@ -73,7 +74,7 @@ impl<'b> EntryWalk<'b> {
             let cid = Cid::try_from(packed).map_err(|error| Error::internal(error.to_string()))?;
             let block = match self.blocks.get(&cid).await {
                 Err(error) if error.kind() == Kind::NotFound => {
-                    self.has_missed_blocks = true;
+                    self.missed.get_or_insert(cid);
                     continue;
                 }
                 block => block?,
@@ -140,7 +141,8 @@ impl Files {
     /// `asks_boards`, the blocks of other boards are read too.
     pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
         let is_complete = self.search_linked(root, asks_boards).await?;
-        if asks_boards && !is_complete {
+        // The claim of an import shows nothing.
+        if !is_complete && (asks_boards || !self.is_restoring) {
             self.check_not_pending(&root)?;
         }
         Ok(())
@@ -163,11 +165,19 @@ impl Files {
                 self.check_suspects(std::mem::take(&mut suspects)).await?;
             }
             walk.descend(unknown).await?;
-            let Some(next) = walk.next().await? else {
-                return self.check_suspects(suspects).await.map(|()| !walk.has_missed_blocks);
-            };
+            let Some(next) = walk.next().await? else { break };
             links = next;
         }
+        self.check_suspects(suspects).await?;
+        // A Kubo that is offline does not find the blocks of other boards.
+        if let Some(cid) = walk.missed.filter(|_| self.searches_beside_kubo) {
+            if self.service.placement.on_no_board(vec![cid]).await.is_empty() {
+                return Err(Error::unavailable(format!(
+                    "cannot get {cid} from the other boards: connect their IPFS nodes"
+                )));
+            }
+        }
+        Ok(walk.missed.is_none())
     }
 
     /// Reads this board's blocks or, with `asks_boards`, those of any board if one has any of the `roots`.

@@ -11,7 +11,9 @@ const JOB: &str = "tree-upper-pins";
 
 fn scope(board: &Peer, cid: &str) -> String {
     let pin = board.json("GET", &format!("/allocations/{cid}"));
-    pin["metadata"]["pinfold.upper-pin"].as_str().unwrap_or_default().to_owned()
+    let value =
+        ["pinfold.upper-pin", "pinfold.upper-claim"].iter().find_map(|key| pin["metadata"][key].as_str());
+    value.and_then(|value| value.split(',').next()).unwrap_or_default().to_owned()
 }
 
 /// Makes an upper pin as `login`, without waiting for its content.
@@ -59,6 +61,7 @@ fn folders_on_a_board_that_is_off_are_judged_when_it_returns() {
             let (_, answer) = tim.ask(board, &request, "");
             assert!(answer.contains("could not be searched"), "{request}: {answer}");
         }
+        assert!(tim.ask(board, "POST /pins", restricted).1.contains("could not be searched"));
         board.refuses(&["share", restricted], "could not be searched");
         assert!(tim.ask(board, "GET /backup", "").1.contains("pending_upper_pins"));
         lower.peers[2].start(&["daemon"]);
@@ -221,5 +224,56 @@ fn the_update_of_a_pending_pin_gets_no_private_mark() {
     assert_eq!(scope(board, &cids[3]), "hidden");
     assert_eq!(Login::default().with("X-Pinfold-Composite", "1").status(board.proxy(), &update), 200);
     let pin = board.json("GET", &format!("/allocations/{next}"));
-    assert_eq!(pin["metadata"], serde_json::json!({"pinfold.upper-pin": "open"}));
+    assert_eq!(pin["metadata"], serde_json::json!({"pinfold.upper-pin": "hidden"}));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_of_pins_alone_publishes_none_that_are_marked_private() {
+    let saved = opened();
+    let (cid, backup) =
+        (saved.peers[0].add_bytes("draft", "private", &["--no-pin"]), saved.local("backup", &[]));
+    saved.peers[0].runs(&format!("pin add --wait {cid}; private {cid}"));
+    saved.peers[0].does(&["backup", "--content", &backup]);
+    for is_pinned_first in [true, false] {
+        let mut lower = opened();
+        lower.peers[0].split_batches();
+        let board = &lower.peers[0];
+        if is_pinned_first {
+            record(&Login::default(), board, &cid);
+        }
+        board.stopping_after(1, || board.refuses(&["restore", &backup], "PINFOLD_TEST_COMMITS"));
+        record(&Login::default(), board, &cid);
+        board.wait_status(&cid, "pinned", 1);
+        assert_eq!(scope(board, &cid), "hidden", "{is_pinned_first}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_that_an_upper_pin_waits_for_has_a_cid_without_a_majority() {
+    let mut lower = Cluster::with(2, |_, config| open_to_users(config));
+    let board = &lower.peers[0];
+    add_admins(board);
+    board.put("Ann/file", "private");
+    let cid = cid_at(board, "Ann");
+    board.does(&["ipfs", "gc"]);
+    record(&Login::default(), board, &cid);
+    lower.peers[1].stop();
+    let board = &lower.peers[0];
+    assert_eq!(cid_at(board, "Ann"), cid);
+    let stat = format!("POST /api/v0/block/stat?offline=true&arg={cid}");
+    assert_ne!(Login::default().status(board.proxy(), &stat), 200);
+}
+
+#[test]
+fn an_import_says_when_it_hides_an_upper_pin() {
+    let lower = Cluster::of(1);
+    let board = &lower.peers[0];
+    let cid = board.add_bytes("note", "from above", &["--no-pin"]);
+    record(&Login::default(), board, &cid);
+    let line = board.json("GET", &format!("/allocations/{cid}")).to_string().replace("open", "hidden");
+    let (_, answer) = Login::default().ask(board, "POST /pins", &line);
+    assert!(answer.contains("is now hidden") && answer.contains(r#""changed":1"#), "{answer}");
+    assert_eq!(scope(board, &cid), "hidden");
 }

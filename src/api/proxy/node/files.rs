@@ -79,11 +79,17 @@ impl Locality {
 
 pub(super) async fn stat(node: &Node, files: &Files, call: &NodeCall) -> Result<Reply> {
     let (cids, blocks) = (call.cid_writer()?, node.embedded()?.reader(call.offline));
-    let cid = match mfs::content(&*blocks, &call.args[0]).await? {
-        Some(cid) => cid,
-        None => files.content(&mfs::find(files, &call.args[0])?.node).await?.cid,
+    let (cid, built) = match mfs::content(&*blocks, &call.args[0]).await? {
+        Some(cid) => (cid, None),
+        None => {
+            let (dag, built) = files.content_with_root(&mfs::find(files, &call.args[0])?.node).await?;
+            (dag.cid, built)
+        }
     };
-    let block = blocks.get(&cid).await?;
+    let block = match built {
+        Some(block) => block,
+        None => blocks.get(&cid).await?,
+    };
     let entry = unixfs::Node::read(&cid, block.clone())?.entry(BString::default(), cid);
     let decoded = if cid.codec() == DAG_PB { PbNode::decode(&block)? } else { PbNode::default() };
     let (count, whole) = (decoded.links.len(), decoded.cumulative_size(&block));
