@@ -99,7 +99,7 @@ impl Files {
     /// The same, with the first block if that was built. A board without a majority may not store it.
     #[boxed]
     pub async fn content_with_root(&self, node: &Node) -> Result<(ImportedDag, Option<Bytes>)> {
-        let mut sink = LocalSink { files: self.clone(), blocks: Vec::new(), last: None };
+        let mut sink = LocalSink { files: self.clone(), blocks: Vec::new(), last: None, is_stopped: false };
         let done = self.build(node, &mut sink).await?;
         sink.flush().await?;
         let root = sink.last.filter(|block| block.cid == done.cid).map(|block| block.data);
@@ -194,17 +194,20 @@ struct LocalSink {
     files: Files,
     blocks: Vec<Block>,
     last: Option<Block>,
+    /// Whether a block was not admitted. The folders around it come later, and would look harmless without it.
+    is_stopped: bool,
 }
 
 impl LocalSink {
     async fn flush(&mut self) -> Result<()> {
-        match std::mem::take(&mut self.blocks) {
-            none if none.is_empty() => Ok(()),
-            blocks => {
-                let blocks = self.files.admit_folder_blocks(blocks).await?;
-                self.files.service.local.ipfs().put_blocks(blocks).await
-            }
+        let mut blocks = std::mem::take(&mut self.blocks);
+        let admitted = if self.is_stopped { 0 } else { self.files.admit_folder_blocks(&blocks).await? };
+        self.is_stopped |= admitted < blocks.len();
+        blocks.truncate(admitted);
+        if blocks.is_empty() {
+            return Ok(());
         }
+        self.files.service.local.ipfs().put_blocks(blocks).await
     }
 }
 

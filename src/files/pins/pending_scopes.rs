@@ -62,26 +62,26 @@ impl Files {
         self.change_upper_claims(UpperPinChange::Defer(cids.iter().copied().map(StoredCid).collect())).await
     }
 
-    /// Takes the computed blocks of folders, and returns those that may be stored. An upper pin that has been waiting for
-    /// one of them could not be searched, so it has to become pending first.
+    /// Takes the computed blocks of folders, and returns how many may be stored, from the first on. An upper pin that has
+    /// been waiting for one of them could not be searched, so it has to become pending first.
     #[boxed]
-    pub(crate) async fn admit_folder_blocks(&self, mut blocks: Vec<Block>) -> Result<Vec<Block>> {
+    pub(crate) async fn admit_folder_blocks(&self, blocks: &[Block]) -> Result<usize> {
         let mut pinned = Vec::new();
         for form in blocks.iter().flat_map(|block| forms_of(&block.cid)) {
             pinned.extend(self.service.local.find(&form)?.filter(shows_anything).map(|pin| pin.cid));
         }
         if pinned.is_empty() || !self.has_pending_scopes() || !self.withholds_anything().await? {
-            return Ok(blocks);
+            return Ok(blocks.len());
         }
         let mut is_here = self.service.placement.are_stored(pinned.clone()).await?.into_iter();
         pinned.retain(|_| is_here.next() != Some(true));
         let waiting = self.on_no_known_board(pinned).await;
         // The CIDs of folders can be computed without a majority.
         let deferral = runtime::timeout(DEFERRAL_TIMEOUT, "the other boards", self.defer_scopes(&waiting));
-        if !self.service.local.consensus().quorum().is_there() || deferral.await.is_err() {
-            blocks.retain(|block| waiting.iter().all(|cid| cid.hash() != block.cid.hash()));
+        if self.service.local.consensus().quorum().is_there() && deferral.await.is_ok() {
+            return Ok(blocks.len());
         }
-        Ok(blocks)
+        Ok(blocks.iter().take_while(|block| waiting.iter().all(|cid| cid.hash() != block.cid.hash())).count())
     }
 
     /// Those of these blocks that no board has confirmed.

@@ -9,6 +9,7 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
+use pinfold_base::text::counted;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{hides_anything, Lookup as _, RestoreId, RestoreLookup as _, Viewer};
 use pinfold_state::upper_pins::UpperScope;
@@ -33,23 +34,36 @@ impl Files {
     #[boxed]
     pub(crate) async fn narrow_restored_scopes(&self, restore: RestoreId, is_complete: bool) -> Result<()> {
         self.hide_restored_upper_claims(restore).await?;
-        let mut pages = self.pending_pages();
+        let (mut pages, mut narrowed) = (self.pending_pages(), 0);
         while let Some(cids) = pages.try_next().await? {
-            let absent = HashSet::<Cid>::from_iter(self.on_no_known_board(cids.clone()).await);
+            let absent = HashSet::<Cid>::from_iter(self.service.placement.on_no_board(cids.clone()).await);
+            // A board that is off may have any of the blocks that a discarded restore has sent.
+            let is_unknown = !is_complete && self.has_absent_holder();
             for cid in &cids {
                 // After a whole restore, the leader learns the rest from the files.
-                let may_lack_files = !is_complete && !absent.contains(cid);
+                let may_lack_files = is_unknown || !is_complete && !absent.contains(cid);
                 if !may_lack_files && !self.tree.is_hidden_by_restore(cid)? {
                     continue;
                 }
                 let scope = match self.judge_pending_pin(*cid, SHORT_SEARCH).await? {
                     (_, Search::Failed(_)) => UpperScope::Hidden,
+                    (_, Search::Missed) if is_unknown => UpperScope::Hidden,
+                    _ if is_unknown && absent.contains(cid) => UpperScope::Hidden,
                     // Nothing says which of the files that have not come back were removed or marked private.
                     (scope, _) if may_lack_files => scope.max(UpperScope::Unshared),
                     (scope, _) => scope,
                 };
                 self.narrow_upper_claim(*cid, scope).await?;
+                narrowed += u64::from(may_lack_files);
             }
+        }
+        if narrowed > 0 {
+            log::warn!(
+                target: "cluster",
+                "{} may have had content of the discarded restore, and will not be shared: to have one judged again, unpin \
+                 it here, and run `pinfold sync` and `pinfold recover` in the upper cluster",
+                counted(narrowed, "upper pin")
+            );
         }
         Ok(())
     }

@@ -111,8 +111,11 @@ impl Files {
 
     /// Whether a block that no board in reach has may yet come from a board, or from a backup.
     pub(super) fn may_miss_blocks(&self) -> Result<bool> {
+        Ok(self.has_absent_holder() || !self.tree.restores()?.is_empty())
+    }
+
+    pub(super) fn has_absent_holder(&self) -> bool {
         let local = &self.service.local;
-        Ok(local.consensus().answering_holders().len() < local.holder_ids().len()
-            || !self.tree.restores()?.is_empty())
+        local.consensus().answering_holders().len() < local.holder_ids().len()
     }
 }

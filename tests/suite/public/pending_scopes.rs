@@ -2,7 +2,7 @@
 
 use super::ended_marks::assert_withheld;
 use super::upper_pins::{above, add_admins, cid_at, pin_above, reads};
-use crate::support::cluster::{Cluster, Peer};
+use crate::support::cluster::{cid_of, Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 use crate::support::public::{confine, Stranger};
@@ -180,7 +180,7 @@ fn a_private_mark_counts_while_a_board_is_off() {
     last.runs("mkdir folder");
     let (file, folder) = (last.put("folder/file", "not for strangers"), cid_at(last, "folder"));
     lower.peers[2].stop();
-    let (board, unknown) = (&lower.peers[0], crate::support::cluster::cid_of(1));
+    let (board, unknown) = (&lower.peers[0], cid_of(1));
     let unknown = cid::Cid::new_v1(0x70, *unknown.parse::<cid::Cid>().expect("a CID").hash()).to_string();
     record(&Login::default(), board, &unknown);
     assert_eq!(scope(board, &unknown), "open");
@@ -255,15 +255,40 @@ fn a_folder_that_an_upper_pin_waits_for_has_a_cid_without_a_majority() {
     let mut lower = Cluster::with(2, |_, config| open_to_users(config));
     let board = &lower.peers[0];
     add_admins(board);
-    board.put("Ann/file", "private");
-    let cid = cid_at(board, "Ann");
+    board.runs("mkdir Ann/tax");
+    board.put("Ann/tax/file", "private");
+    let (cid, parent) = (cid_at(board, "Ann/tax"), cid_at(board, "Ann"));
     board.does(&["ipfs", "gc"]);
     record(&Login::default(), board, &cid);
     lower.peers[1].stop();
     let board = &lower.peers[0];
-    assert_eq!(cid_at(board, "Ann"), cid);
-    let stat = format!("POST /api/v0/block/stat?offline=true&arg={cid}");
-    assert_ne!(Login::default().status(board.proxy(), &stat), 200);
+    for (path, cid) in [("Ann/tax", cid), ("Ann", parent)] {
+        assert_eq!(cid_at(board, path), cid);
+        let stat = format!("POST /api/v0/block/stat?offline=true&arg={cid}");
+        assert_ne!(Login::default().status(board.proxy(), &stat), 200, "{path}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn discarding_a_restore_while_a_board_is_off_hides_the_pins_that_it_may_have() {
+    let mut lower = Cluster::with(3, |_, config| open_to_users(config));
+    let (board, unknown) = (&lower.peers[0], cid_of(1));
+    record(&Login::default(), board, &unknown);
+    let (status, answer) = Login::default().ask(board, "POST /restore/begin?restore=1", "{}");
+    assert_eq!(status, 200, "{answer}");
+    let logged = board.log().len();
+    lower.peers[2].stop();
+    let board = &lower.peers[0];
+    becomes(true, || board.log()[logged..].contains("cannot reach peer"));
+    board.runs("restore --discard");
+    assert!(board.log().contains("1 upper pin may have had content"));
+    assert_eq!(scope(board, &unknown), "hidden");
+    assert_eq!(
+        Login::named(board, &["monitor", "--read-only"])
+            .status(board.rest(), &format!("GET /pins/{unknown}")),
+        403
+    );
 }
 
 #[test]
