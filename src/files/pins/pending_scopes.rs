@@ -75,7 +75,7 @@ impl Files {
         }
         let mut is_here = self.service.placement.are_stored(pinned.clone()).await?.into_iter();
         pinned.retain(|_| is_here.next() != Some(true));
-        let waiting = self.on_no_known_board(pinned).await;
+        let (waiting, _) = self.on_no_known_board(pinned).await;
         // The CIDs of folders can be computed without a majority.
         let deferral = runtime::timeout(DEFERRAL_TIMEOUT, "the other boards", self.defer_scopes(&waiting));
         if self.service.local.consensus().quorum().is_there() && deferral.await.is_ok() {
@@ -84,11 +84,12 @@ impl Files {
         Ok(blocks.iter().take_while(|block| waiting.iter().all(|cid| cid.hash() != block.cid.hash())).count())
     }
 
-    /// Those of these blocks that no board has confirmed.
-    pub(super) async fn on_no_known_board(&self, cids: Vec<Cid>) -> Vec<Cid> {
+    /// Those of these blocks that no board has confirmed, and whether all boards have answered.
+    pub(super) async fn on_no_known_board(&self, cids: Vec<Cid>) -> (Vec<Cid>, bool) {
         let answers = self.service.placement.ask_for_blocks(&cids).await;
         let is_stored = |n: usize| answers.iter().flatten().any(|has| has.get(n) == Some(&true));
-        cids.into_iter().enumerate().filter(|(n, _)| !is_stored(*n)).map(|(_, cid)| cid).collect()
+        let absent = cids.into_iter().enumerate().filter(|(n, _)| !is_stored(*n)).map(|(_, cid)| cid);
+        (absent.collect(), answers.iter().flatten().count() >= self.service.local.holder_ids().len())
     }
 
     /// The most that the upper claim on a CID shows, now or once it is settled.

@@ -25,7 +25,8 @@ impl Files {
             |pins: Vec<Pin>| Vec::from_iter(pins.into_iter().filter(shows_anything).map(|pin| pin.cid));
         let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, upper);
         while let Some(cids) = pages.try_next().await? {
-            self.defer_scopes(&self.on_no_known_board(cids).await).await?;
+            let (absent, _) = self.on_no_known_board(cids).await;
+            self.defer_scopes(&absent).await?;
         }
         Ok(())
     }
@@ -36,9 +37,10 @@ impl Files {
         self.hide_restored_upper_claims(restore).await?;
         let (mut pages, mut narrowed) = (self.pending_pages(), 0);
         while let Some(cids) = pages.try_next().await? {
-            let absent = HashSet::<Cid>::from_iter(self.service.placement.on_no_board(cids.clone()).await);
+            let (absent, have_all_answered) = self.on_no_known_board(cids.clone()).await;
+            let absent = HashSet::<Cid>::from_iter(absent);
             // A board that is off may have any of the blocks that a discarded restore has sent.
-            let is_unknown = !is_complete && self.has_absent_holder();
+            let is_unknown = !is_complete && !have_all_answered;
             for cid in &cids {
                 // After a whole restore, the leader learns the rest from the files.
                 let may_lack_files = is_unknown || !is_complete && !absent.contains(cid);
@@ -47,7 +49,9 @@ impl Files {
                 }
                 let scope = match self.judge_pending_pin(*cid, SHORT_SEARCH).await? {
                     (_, Search::Failed(_)) => UpperScope::Hidden,
-                    (_, Search::Missed) if is_unknown => UpperScope::Hidden,
+                    (_, Search::Missed) if is_unknown || !is_complete && self.has_absent_holder() => {
+                        UpperScope::Hidden
+                    }
                     _ if is_unknown && absent.contains(cid) => UpperScope::Hidden,
                     // Nothing says which of the files that have not come back were removed or marked private.
                     (scope, _) if may_lack_files => scope.max(UpperScope::Unshared),
@@ -60,8 +64,8 @@ impl Files {
         if narrowed > 0 {
             log::warn!(
                 target: "cluster",
-                "{} may have had content of the discarded restore, and will not be shared: to have one judged again, unpin \
-                 it here, and run `pinfold sync` and `pinfold recover` in the upper cluster",
+                "{} may have had content of the discarded restore or import, and can no longer publish it: see \
+                 \"Content that both levels keep\" in the guide to clusters of clusters",
                 counted(narrowed, "upper pin")
             );
         }
