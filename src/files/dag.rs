@@ -17,7 +17,9 @@ use pinfold_ipfs::unixfs::{
     self, Attributes, BlockGetter, BlockSink, DirectoryBuilder, ImportOptions, ImportedDag,
 };
 use pinfold_ipfs::{Block, DirEntry, NodeKind};
-use pinfold_state::tree::{ContentRef, Entry, EntryKind, Folder, FolderForm, Node, StoredCid};
+use pinfold_state::tree::{
+    is_common, ContentRef, Entry, EntryId, EntryKind, Folder, FolderForm, Lookup as _, Node, StoredCid, ROOT,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,25 +101,38 @@ impl Files {
     /// The same, with the first block if that was built. A board without a majority may not store it.
     #[boxed]
     pub async fn content_with_root(&self, node: &Node) -> Result<(ImportedDag, Option<Bytes>)> {
-        let mut sink = LocalSink { files: self.clone(), blocks: Vec::new(), last: None, is_stopped: false };
-        let done = self.build(node, &mut sink).await?;
+        let path = self.tree.path_to(node.id)?.filter(|path| path.area() == ROOT);
+        let is_restricted = path.is_some_and(|path| !is_common(path.access()));
+        let mut sink = LocalSink::new(self.clone());
+        let done = self.build(node, is_restricted, &mut sink).await?;
         sink.flush().await?;
         let root = sink.last.filter(|block| block.cid == done.cid).map(|block| block.data);
         Ok((done, root))
     }
 
-    fn build<'a>(&'a self, node: &'a Node, sink: &'a mut LocalSink) -> BoxFuture<'a, Result<ImportedDag>> {
+    fn build<'a>(
+        &'a self,
+        node: &'a Node,
+        is_restricted: bool,
+        sink: &'a mut LocalSink,
+    ) -> BoxFuture<'a, Result<ImportedDag>> {
         Box::pin(async move {
             match stored_dag(node) {
                 Some(dag) if !self.is_half_restored(node).await? => return Ok(dag),
                 _ => {}
             }
             let mut entries = DirectoryBuilder::default();
-            let mut nodes = self.list(node);
+            let (mut nodes, mut has_private_files) = (self.list(node), false);
             while let Some((name, inner)) = nodes.try_next().await? {
-                entries.add(raw::bytes(&name).as_ref(), &self.build(&inner, sink).await?).await?;
+                let is_restricted = is_restricted || !is_common(inner.access());
+                has_private_files |= is_restricted && inner.size > 0;
+                entries
+                    .add(raw::bytes(&name).as_ref(), &self.build(&inner, is_restricted, sink).await?)
+                    .await?;
             }
-            finish_folder(entries, node, sink).await
+            let done = finish_folder(entries, node, sink).await?;
+            sink.restricted.extend(has_private_files.then_some((node.id, done.cid)));
+            Ok(done)
         })
     }
 
@@ -196,10 +211,27 @@ struct LocalSink {
     last: Option<Block>,
     /// Whether a block was not admitted. The folders around it come later, and would look harmless without it.
     is_stopped: bool,
+    /// The folders with private files whose CIDs are yet to be noted.
+    restricted: Vec<(EntryId, Cid)>,
+    /// False after a failed commit, so that the reader waits only once.
+    can_note: bool,
 }
 
 impl LocalSink {
+    fn new(files: Files) -> LocalSink {
+        LocalSink {
+            files,
+            blocks: Vec::new(),
+            last: None,
+            is_stopped: false,
+            restricted: Vec::new(),
+            can_note: true,
+        }
+    }
+
     async fn flush(&mut self) -> Result<()> {
+        let restricted = std::mem::take(&mut self.restricted);
+        self.can_note = self.can_note && self.files.note_computed(restricted).await?;
         let mut blocks = std::mem::take(&mut self.blocks);
         let admitted = if self.is_stopped { 0 } else { self.files.admit_folder_blocks(&blocks).await? };
         self.is_stopped |= admitted < blocks.len();

@@ -163,7 +163,8 @@ pub const REPINNED_MARKS: u16 = 38;
 /// From this version on, the pin of an upper cluster is [a claim of its own](super::upper_pins).
 pub const UPPER_PINS: u16 = 39;
 
-/// From this version on, the scope of such a claim can be [pending](super::pending_scopes).
+/// From this version on, the scope of such a claim can be [pending](super::pending_scopes), and the state knows the
+/// [computed CIDs](super::tree::computed_folders) of restricted folders.
 pub const PENDING_SCOPES: u16 = 40;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they

@@ -180,6 +180,7 @@ mod public {
     mod archives;
     mod catalogue;
     mod codecs;
+    mod computed_folders;
     mod connections;
     pub mod direct_folders;
     mod direct_search;

@@ -59,8 +59,13 @@ impl Proxy {
         let files = self.files(call);
         let view = &files.pins()?;
         let is_upper_claim = self.makes_upper_claims(call).await?;
-        for (cid, options) in cids.iter().zip(&options).filter(|_| !is_upper_claim) {
-            files.check_pinning(*cid, options).await?;
+        for (cid, options) in cids.iter().zip(&options) {
+            if !is_upper_claim {
+                files.check_pinning(*cid, options).await?;
+            } else if cids.len() > 1 {
+                // Each claim checks itself too, but a refusal should come before any of them is made.
+                files.check_upper_pinning(*cid, options.mode).await?;
+            }
         }
         if direct && !is_upper_claim {
             self.none_recursive(view, &cids).await?;

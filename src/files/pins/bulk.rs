@@ -435,11 +435,8 @@ impl FileService {
                         checked.upper_scopes.push((pin.cid, saved.scope));
                     }
                     if pin.upper_pin().is_some() {
-                        *(if narrows {
-                            &mut checked.summary.changed
-                        } else {
-                            &mut checked.summary.unchanged
-                        }) += 1;
+                        checked.summary.changed += u64::from(narrows);
+                        checked.summary.unchanged += u64::from(!narrows);
                         continue;
                     }
                 }

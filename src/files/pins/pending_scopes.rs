@@ -8,7 +8,7 @@ use crate::Files;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime::{self, boxed};
+use pinfold_base::runtime::boxed;
 use pinfold_ipfs::Block;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid};
 use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
@@ -17,12 +17,14 @@ use std::time::{Duration, Instant};
 
 /// How long the leader searches a whole copy before it hides the pin.
 const LONG_SEARCH: Duration = Duration::from_secs(600);
-/// How long the reader of a folder waits for a pin to become pending.
-const DEFERRAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether a record has an upper claim that is neither hidden nor pending.
 pub(super) fn shows_anything(pin: &Pin) -> bool {
     pin.upper_claim().is_some_and(|claim| claim.scope != UpperScope::Hidden)
+}
+
+pub(super) fn deferral(cids: &[Cid]) -> UpperPinChange {
+    UpperPinChange::Defer(cids.iter().copied().map(StoredCid).collect())
 }
 
 impl Files {
@@ -54,14 +56,6 @@ impl Files {
         Ok(())
     }
 
-    /// Makes the scopes of the upper claims on these CIDs pending.
-    pub(super) async fn defer_scopes(&self, cids: &[Cid]) -> Result<()> {
-        if cids.is_empty() || !self.has_pending_scopes() {
-            return Ok(());
-        }
-        self.change_upper_claims(UpperPinChange::Defer(cids.iter().copied().map(StoredCid).collect())).await
-    }
-
     /// Takes the computed blocks of folders, and returns how many may be stored, from the first on. An upper pin that has
     /// been waiting for one of them could not be searched, so it has to become pending first.
     #[boxed]
@@ -76,9 +70,7 @@ impl Files {
         let mut is_here = self.service.placement.are_stored(pinned.clone()).await?.into_iter();
         pinned.retain(|_| is_here.next() != Some(true));
         let (waiting, _) = self.on_no_known_board(pinned).await;
-        // The CIDs of folders can be computed without a majority.
-        let deferral = runtime::timeout(DEFERRAL_TIMEOUT, "the other boards", self.defer_scopes(&waiting));
-        if self.service.local.consensus().quorum().is_there() && deferral.await.is_ok() {
+        if waiting.is_empty() || self.commit_for_reader(Command::UpperPin(deferral(&waiting))).await {
             return Ok(blocks.len());
         }
         Ok(blocks.iter().take_while(|block| waiting.iter().all(|cid| cid.hash() != block.cid.hash())).count())

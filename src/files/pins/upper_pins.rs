@@ -7,10 +7,11 @@ use super::upper_scope::{Search, SHORT_SEARCH};
 use crate::compat::upper_pins as compat;
 use crate::Files;
 use cid::Cid;
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_peer::pins::options::PinOptions;
-use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID};
+use pinfold_peer::principal::Principal;
+use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID};
 use pinfold_state::upper_pins::{is_unrecorded, UpperPinChange, UpperScope};
 use pinfold_state::{version, Command, Pin, PinMode};
 
@@ -30,6 +31,17 @@ impl Files {
             || self.tree.0.full().is_some() && is_unrecorded(&self.tree, pin) == Ok(true)
     }
 
+    /// Refuses a CID that the upper peer may not read. Unlike other pins, its pin may be made while a pending one waits.
+    #[boxed]
+    pub async fn check_upper_pinning(&self, cid: Cid, mode: PinMode) -> Result<()> {
+        self.principal.check_admin("pin")?;
+        self.check_content(cid).await?;
+        if mode == PinMode::Recursive {
+            self.search_linked(cid, true).await?;
+        }
+        Ok(())
+    }
+
     /// Makes the claim of an upper cluster, unless it exists. Of `wanted`, only the mode and the source of an update count.
     /// Returns whether it has made one.
     #[boxed]
@@ -38,12 +50,7 @@ impl Files {
         local.check_writable()?;
         local.catch_up().await?;
         let mut options = PinOptions { mode: wanted.mode, ..PinOptions::default() };
-        // Unlike other pins, this one may be made while its content is missing, since its scope can wait.
-        self.principal.check_admin("pin")?;
-        self.check_content(cid).await?;
-        if wanted.mode == PinMode::Recursive {
-            self.search_linked(cid, true).await?;
-        }
+        self.check_upper_pinning(cid, wanted.mode).await?;
         let (record, mut is_kept) = (local.find(&cid)?, false);
         if let Some(record) = &record {
             let is_deep_enough = record.mode == PinMode::Recursive || wanted.mode == PinMode::Direct;
@@ -88,10 +95,25 @@ impl Files {
         if matches!(search, Search::Failed(_)) {
             scope = UpperScope::Hidden;
         }
-        // An upper peer on another machine must be able to read what it has pinned, and could read that already.
-        let is_remote = self.principal.viewer != Viewer::Board;
-        pin.make_upper_pin(if is_remote { scope.min(UpperScope::Unshared) } else { scope });
+        if scope == UpperScope::Hidden && self.principal.viewer != Viewer::Board {
+            scope = self.scope_for_remote_peer(pin.cid).await?;
+        }
+        pin.make_upper_pin(scope);
         self.service.pins.commit(pin).await.map(drop)
+    }
+
+    /// Replaces the scope `Hidden` for an upper peer on another machine, which must be able to see its pin.
+    async fn scope_for_remote_peer(&self, cid: Cid) -> Result<UpperScope> {
+        let reader = self.service.view(Principal::admin(Viewer::Other));
+        match reader.check_upper_pinning(cid, PinMode::Recursive).await {
+            // The entries show the pin to the login that owns them.
+            Err(error) if error.kind() == Kind::Forbidden && self.tree.needs(&cid)? => Ok(UpperScope::Hidden),
+            Err(error) if error.kind() == Kind::Forbidden => Err(Error::forbidden(format!(
+                "an upper pin of {cid} would open private files to all admins: run the upper peer on a board of this \
+                 cluster"
+            ))),
+            checked => checked.map(|()| UpperScope::Unshared),
+        }
     }
 
     /// Gives an existing upper claim the scope that a backup has saved, if that shows less. The upper cluster may have

@@ -1,7 +1,7 @@
 //! An upper cluster may pin its content again before a restore has told this cluster what is private. Such pins must not
 //! show what the restore brings.
 
-use super::pending_scopes::shows_anything;
+use super::pending_scopes::{deferral, shows_anything};
 use super::upper_scope::{Search, SHORT_SEARCH};
 use crate::rights::access::forms_of;
 use crate::Files;
@@ -21,12 +21,17 @@ impl Files {
     #[boxed]
     pub async fn defer_scopes_for_restore(&self) -> Result<()> {
         self.principal.check_admin("restore")?;
+        if !self.has_pending_scopes() {
+            return Ok(());
+        }
         let upper =
             |pins: Vec<Pin>| Vec::from_iter(pins.into_iter().filter(shows_anything).map(|pin| pin.cid));
         let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, upper);
         while let Some(cids) = pages.try_next().await? {
             let (absent, _) = self.on_no_known_board(cids).await;
-            self.defer_scopes(&absent).await?;
+            if !absent.is_empty() {
+                self.change_upper_claims(deferral(&absent)).await?;
+            }
         }
         Ok(())
     }
@@ -64,7 +69,7 @@ impl Files {
         if narrowed > 0 {
             log::warn!(
                 target: "cluster",
-                "{} may have had content of the discarded restore or import, and can no longer publish it: see \
+                "{} may have had content of the discarded restore or import, and will not count as public for `--all`: see \
                  \"Content that both levels keep\" in the guide to clusters of clusters",
                 counted(narrowed, "upper pin")
             );

@@ -3,6 +3,7 @@
 //!
 //! This file judges the links of identity CIDs, archives and new pins. [`super::block_guard`] judges uploaded blocks.
 
+use super::computed_folders;
 use crate::Files;
 use cid::{Cid, Hash};
 use futures::TryStreamExt as _;
@@ -159,7 +160,12 @@ impl Files {
         let (mut walk, mut suspects) = (EntryWalk::new(&*blocks), Suspects::new());
         loop {
             let files = self.clone();
-            let (found, unknown) = runtime::unblock(move || files.sort_links(links)).await?;
+            let (found, folders, unknown) = runtime::unblock(move || {
+                let (found, unknown) = files.sort_links(links)?;
+                Ok::<_, Error>((found, files.private_folders_among(&unknown)?, unknown))
+            })
+            .await?;
+            computed_folders::check_stored(&*blocks, &folders).await?;
             suspects.extend(found);
             if suspects.len() >= MAX_SUSPECTS {
                 self.check_suspects(std::mem::take(&mut suspects)).await?;
@@ -347,10 +353,14 @@ impl Files {
     }
 }
 
-/// The error names no CID, since the caller need not know the ones below the root.
 fn refuse_any(suspects: &Suspects) -> Result<()> {
     if suspects.is_empty() {
         return Ok(());
     }
-    Err(Error::forbidden("this links to content that belongs to a private folder: upload that content too, or ask its owner for a link"))
+    Err(links_to_private_content())
+}
+
+/// The error names no CID, since the caller need not know the ones below the root.
+pub(super) fn links_to_private_content() -> Error {
+    Error::forbidden("this links to content that belongs to a private folder: upload that content too, or ask its owner for a link")
 }

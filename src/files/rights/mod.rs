@@ -9,6 +9,7 @@
 //! | `pin_view` | the pin list, filtered by the caller's permissions |
 //! | `reading` | the same for blocks |
 //! | `linking`, `block_guard` | blocks that link to private content |
+//! | `computed_folders` | links to restricted folders whose blocks are missing |
 //! | `left_out` | private files that a restore has stored inside a folder, but not brought back |
 //! | `deleted_guard` | entries of a list that name deleted private content |
 //! | `garbage_cleanup` | when deleted private content need no longer be hidden |
@@ -21,6 +22,7 @@
 pub(super) mod access;
 mod actions;
 pub(crate) mod block_guard;
+mod computed_folders;
 pub(crate) mod deleted_guard;
 pub(super) mod garbage_cleanup;
 pub(crate) mod left_out;

@@ -856,7 +856,8 @@ commands! {
         .details(
             "Ends the pin of the CID and its pinning-service requests. If it has no pin, it takes what `pinfold add` \
              made with this CID out of the file tree; by name, only that entry. Other files with the same content stay. \
-             A pin that waits for its replacement counts as a pin.",
+             A pin that waits for its replacement counts as a pin. The pin of an upper cluster ends only if there is \
+             nothing else to end.",
         ) => {
         unfetched: bool = Flag::switch("unfetched", &[], "instead of one CID: all failed pins of which nothing has ever \
             arrived, and that replace nothing"),

@@ -205,6 +205,8 @@ pub enum Op {
     Unfinished(EntryId, bool),
     /// Lets the requests of a [deepened](super::direct_pins) pin share its content. Needs [`version::REQUESTED_DEPTH`].
     RequestDepth(StoredCid),
+    /// Notes the CID that was [computed](super::computed_folders) for a folder. Needs [`version::PENDING_SCOPES`].
+    NoteComputed(EntryId, StoredCid),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,6 +295,7 @@ impl Op {
             | Op::ForgetGarbage(cid)
             | Op::MissingFiles(cid)
             | Op::ConfirmDepth(cid)
+            | Op::NoteComputed(_, cid)
             | Op::RequestDepth(cid) => check_cid(&cid.0),
             Op::Repin { to, .. } => to.check(),
             Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
@@ -360,6 +363,7 @@ impl Op {
             Op::MissingFiles(_) => version::DEEPENED_PINS,
             Op::ConfirmDepth(_) | Op::Unfinished(..) => version::UNFINISHED_FOLDERS,
             Op::RequestDepth(_) => version::REQUESTED_DEPTH,
+            Op::NoteComputed(..) => version::PENDING_SCOPES,
             Op::Set(_, EntrySetting::KeptFor(_)) => version::PRIVATE_SUCCESSORS,
             Op::Set(_, EntrySetting::KeptAtLeast(_)) => version::SOURCE_IDENTITIES,
             Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
@@ -435,6 +439,7 @@ impl CommandFamily for TreeChange {
                 op,
                 Op::Put { .. }
                     | Op::Keep(_)
+                    | Op::NoteComputed(..)
                     | Op::Restore(RestoreStep::Claim { .. } | RestoreStep::Hide(..))
                     | Op::Set(_, EntrySetting::Property(..))
             )

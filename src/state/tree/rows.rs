@@ -13,6 +13,8 @@
 //! | `t/f`, CID, id | nothing: this folder, which that pin keeps, is [unfinished](super::unfinished_folders) |
 //! | `t/g`, multihash | nothing: this is [hidden garbage](super::hidden_garbage) |
 //! | `t/h`, id | nothing: this discarded entry was restricted |
+//! | `t/q`, id | the multihash that was last [computed](super::computed_folders) for this restricted folder |
+//! | `t/r`, multihash, id | nothing: the reverse of `t/q` |
 //! | `t/u`, CID | this direct pin is [deepened](super::direct_pins); 1 while it is requested, or else nothing |
 //! | `t/w`, bucket | the sorted [fingerprints](super::content_fingerprint) of files that unfinished restores hide |
 //! | `t/x`, restore | the [`UnfinishedRestore`](super::UnfinishedRestore) |
@@ -44,6 +46,8 @@ pub(super) const DELETED_FILES: &[u8] = b"t/d";
 pub(super) const UNFINISHED_FOLDER: &[u8] = b"t/f";
 pub(super) const HIDDEN_GARBAGE: &[u8] = b"t/g";
 pub(super) const RESTRICTED_DISCARD: &[u8] = b"t/h";
+pub(super) const COMPUTED: &[u8] = b"t/q";
+pub(super) const COMPUTED_INDEX: &[u8] = b"t/r";
 pub(super) const DEEPENED: &[u8] = b"t/u";
 pub(super) const SPLIT: &[u8] = b"t/s";
 pub(super) const FORMER_PIN: &[u8] = b"t/p";

@@ -1,4 +1,5 @@
 pub(crate) mod claims;
+mod computed_folders;
 mod direct_pins;
 mod export;
 mod hidden_garbage;

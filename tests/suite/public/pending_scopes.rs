@@ -7,9 +7,11 @@ use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 use crate::support::public::{confine, Stranger};
 
+/// Comes after the CID of `Ann` was computed, so that the state does not know that CID as private.
+const RESTRICT: &str = "access Ann --owner ann";
 const JOB: &str = "tree-upper-pins";
 
-fn scope(board: &Peer, cid: &str) -> String {
+pub(super) fn scope(board: &Peer, cid: &str) -> String {
     let pin = board.json("GET", &format!("/allocations/{cid}"));
     let value =
         ["pinfold.upper-pin", "pinfold.upper-claim"].iter().find_map(|key| pin["metadata"][key].as_str());
@@ -17,7 +19,7 @@ fn scope(board: &Peer, cid: &str) -> String {
 }
 
 /// Makes an upper pin as `login`, without waiting for its content.
-fn record(login: &Login, board: &Peer, cid: &str) {
+pub(super) fn record(login: &Login, board: &Peer, cid: &str) {
     let upper_peer = login.clone().with("X-Pinfold-Composite", "1");
     assert_eq!(upper_peer.status(board.proxy(), &format!("POST /api/v0/pin/add?arg={cid}")), 200);
 }
@@ -35,12 +37,12 @@ fn with_board_off() -> (Cluster, Stranger, Login, [String; 3]) {
     });
     let last = &lower.peers[2];
     let [_, tim] = add_admins(last);
-    last.runs("mkdir old; mkdir common");
+    last.runs("mkdir old; mkdir common; access Ann --everyone");
     let folders = ["Ann", "old", "common"].map(|folder| {
         lower.peers[0].wait_status(&last.put(&format!("{folder}/file"), folder), "pinned", 3);
         cid_at(last, folder)
     });
-    last.runs("rm old");
+    last.runs(&format!("rm old; {RESTRICT}"));
     lower.peers[2].stop();
     let stranger = Stranger::at(&lower.peers[0].go_public("--all"));
     (lower, stranger, tim, folders)
@@ -157,12 +159,12 @@ fn a_folder_whose_block_was_collected_is_judged_when_that_is_computed_again() {
     let lower = opened();
     let board = &lower.peers[0];
     let [_, tim] = add_admins(board);
-    board.runs("mkdir common");
+    board.runs("mkdir common; access Ann --everyone");
     let folders = ["Ann", "common"].map(|path| {
         board.put(&format!("{path}/file"), path);
         cid_at(board, path)
     });
-    board.does(&["ipfs", "gc"]);
+    board.runs(&format!("{RESTRICT}; ipfs gc"));
     for (path, cid) in ["Ann", "common"].into_iter().zip(&folders) {
         record(&Login::default(), board, cid);
         assert_eq!(scope(board, cid), "open");
@@ -255,10 +257,10 @@ fn a_folder_that_an_upper_pin_waits_for_has_a_cid_without_a_majority() {
     let mut lower = Cluster::with(2, |_, config| open_to_users(config));
     let board = &lower.peers[0];
     add_admins(board);
-    board.runs("mkdir Ann/tax");
+    board.runs("mkdir Ann/tax; access Ann --everyone");
     board.put("Ann/tax/file", "private");
     let (cid, parent) = (cid_at(board, "Ann/tax"), cid_at(board, "Ann"));
-    board.does(&["ipfs", "gc"]);
+    board.runs(&format!("{RESTRICT}; ipfs gc"));
     record(&Login::default(), board, &cid);
     lower.peers[1].stop();
     let board = &lower.peers[0];

@@ -1,0 +1,72 @@
+//! The CID of a restricted folder opens nothing, even while its block is missing.
+
+use super::pending_scopes::{record, scope};
+use super::upper_pins::{add_admins, cid_at, reads};
+use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::logins::{open_to_users, opened, Login};
+
+fn pins(login: &Login, board: &Peer, cid: &str) -> u16 {
+    login.ask(board, &format!("POST /pins/{cid}"), "").0
+}
+
+fn pins_above(login: &Login, board: &Peer, cids: &[&str]) -> u16 {
+    let request = format!("POST /api/v0/pin/add?arg={}", cids.join("&arg="));
+    login.clone().with("X-Pinfold-Composite", "1").status(board.proxy(), &request)
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_collected_folder_cannot_be_claimed_by_other_admins() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [ann, tim] = add_admins(board);
+    board.runs("mkdir Ann/tax; mkdir Ann/letters; mkdir common");
+    for folder in ["Ann/tax", "Ann/letters", "common"] {
+        board.put(&format!("{folder}/file"), folder);
+    }
+    let [top, home, tax, letters, common] =
+        ["", "Ann", "Ann/tax", "Ann/letters", "common"].map(|path| cid_at(board, path));
+    // Only the first block of this folder outlasts the collection.
+    board.runs(&format!("pin add --wait --mode direct {home}; ipfs gc; pin rm {home}"));
+    for cid in [&top, &home, &tax] {
+        assert_eq!(pins(&tim, board, cid), 403, "{cid}");
+        record(&Login::default(), board, cid);
+    }
+    assert_eq!((pins(&tim, board, &common), pins(&ann, board, &letters)), (200, 200));
+    cid_at(board, "");
+    for (cid, path) in [(&top, "Ann/tax/file"), (&home, "tax/file"), (&tax, "file")] {
+        assert_eq!(scope(board, cid), "hidden");
+        assert!(!reads(&tim, board, &format!("{cid}/{path}")), "{path}");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_folder_on_a_board_that_is_off_cannot_be_pinned_until_it_is_opened() {
+    let mut lower = Cluster::with(3, |_, config| open_to_users(config));
+    let [_, tim] = add_admins(&lower.peers[2]);
+    lower.peers[2].put("Ann/file", "private");
+    let cid = cid_at(&lower.peers[2], "Ann");
+    lower.peers[2].stop();
+    let board = &lower.peers[0];
+    board.runs("mkdir later");
+    assert_eq!(pins(&tim, board, &cid), 403);
+    board.runs("access Ann --everyone");
+    assert_eq!(pins(&tim, board, &cid), 200);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_peer_with_the_login_of_the_owner_opens_nothing() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [ann, tim] = add_admins(board);
+    let (file, folder) = (board.put("Ann/file", "private"), cid_at(board, "Ann"));
+    record(&ann, board, &file);
+    assert_eq!((reads(&ann, board, &file), reads(&tim, board, &file)), (true, false));
+    assert_eq!(pins_above(&ann, board, &[&folder]), 403);
+
+    let unknown = cid_of(1);
+    assert_eq!(pins_above(&tim, board, &[&unknown, &folder]), 403);
+    assert_eq!(board.pinned_cids(), [file]);
+}
