@@ -18,7 +18,8 @@ use pinfold_ipfs::unixfs::{
 };
 use pinfold_ipfs::{Block, DirEntry, NodeKind};
 use pinfold_state::tree::{
-    is_common, ContentRef, Entry, EntryId, EntryKind, Folder, FolderForm, Lookup as _, Node, StoredCid, ROOT,
+    is_common, ContentRef, Entry, EntryId, EntryKind, Folder, FolderForm, Lookup as _, Node, StoredCid,
+    REMOVED, ROOT,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,20 +102,24 @@ impl Files {
     /// The same, with the first block if that was built. A board without a majority may not store it.
     #[boxed]
     pub async fn content_with_root(&self, node: &Node) -> Result<(ImportedDag, Option<Bytes>)> {
-        let path = self.tree.path_to(node.id)?.filter(|path| path.area() == ROOT);
-        let is_restricted = path.is_some_and(|path| !is_common(path.access()));
-        let mut sink = LocalSink::new(self.clone());
-        let done = self.build(node, is_restricted, &mut sink).await?;
+        let mut sink = self.folder_cids();
+        let done = sink.content(node).await?;
         sink.flush().await?;
         let root = sink.last.filter(|block| block.cid == done.cid).map(|block| block.data);
         Ok((done, root))
+    }
+
+    /// Like [`Files::content`] for many nodes, whose blocks are stored together.
+    pub fn folder_cids(&self) -> FolderCids {
+        let (blocks, last, restricted) = Default::default();
+        FolderCids { files: self.clone(), blocks, last, is_stopped: false, restricted, can_note: true }
     }
 
     fn build<'a>(
         &'a self,
         node: &'a Node,
         is_restricted: bool,
-        sink: &'a mut LocalSink,
+        sink: &'a mut FolderCids,
     ) -> BoxFuture<'a, Result<ImportedDag>> {
         Box::pin(async move {
             match stored_dag(node) {
@@ -204,8 +209,8 @@ impl BlockGetter for TimeoutGetter {
     }
 }
 
-/// Stores blocks in this peer's node.
-struct LocalSink {
+/// Computes the CIDs of folders, and stores their blocks in this peer's node.
+pub struct FolderCids {
     files: Files,
     blocks: Vec<Block>,
     last: Option<Block>,
@@ -217,19 +222,21 @@ struct LocalSink {
     can_note: bool,
 }
 
-impl LocalSink {
-    fn new(files: Files) -> LocalSink {
-        LocalSink {
-            files,
-            blocks: Vec::new(),
-            last: None,
-            is_stopped: false,
-            restricted: Vec::new(),
-            can_note: true,
-        }
+impl FolderCids {
+    #[boxed]
+    pub async fn content(&mut self, node: &Node) -> Result<ImportedDag> {
+        let files = self.files.clone();
+        let path = if node.is_folder() { files.tree.path_to(node.id)? } else { None };
+        let is_restricted = match path.filter(|path| [ROOT, REMOVED].contains(&path.area())) {
+            Some(path) => !is_common(files.tree.access(&path)?.as_ref()),
+            None => false,
+        };
+        files.build(node, is_restricted, self).await
     }
 
-    async fn flush(&mut self) -> Result<()> {
+    /// Call this before the CIDs are handed out.
+    #[boxed]
+    pub async fn flush(&mut self) -> Result<()> {
         let restricted = std::mem::take(&mut self.restricted);
         self.can_note = self.can_note && self.files.note_computed(restricted).await?;
         let mut blocks = std::mem::take(&mut self.blocks);
@@ -244,7 +251,7 @@ impl LocalSink {
 }
 
 #[async_trait]
-impl BlockSink for LocalSink {
+impl BlockSink for FolderCids {
     async fn put(&mut self, block: Block) -> Result<()> {
         self.last = Some(block.clone());
         self.blocks.push(block);

@@ -41,6 +41,7 @@ mod subtree;
 mod thumbnails;
 pub mod uploads;
 
+pub use dag::FolderCids;
 pub(crate) use dag::{entry_of, folder_body};
 pub use import::{
     mark_id, offer_id, token_id, Adoption, ChangeKind, DiscardedRestores, MergeChange, MergeRequest,

@@ -99,6 +99,8 @@ impl Files {
         self.check_content(cid).await?;
         if options.mode == PinMode::Recursive || options.pin_update.is_some() {
             self.check_linked(cid, true).await?;
+        } else {
+            self.check_first_block(cid).await?;
         }
         let source = options.pin_update.map(|source| self.service.local.find(&source)).transpose()?.flatten();
         match mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {

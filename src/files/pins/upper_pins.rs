@@ -85,6 +85,18 @@ impl Files {
     /// Commits a pin as an upper claim, with the scope that its content allows.
     async fn commit_upper_pin(&self, mut pin: Pin) -> Result<()> {
         let (mut scope, search) = self.judge_upper_pin(pin.cid, SHORT_SEARCH).await?;
+        let is_direct = |own: Pin| own.has_own_pin() && own.mode == PinMode::Direct;
+        // A CID has one mode, and every user may read all of a recursive plain pin.
+        if pin.mode == PinMode::Recursive
+            && (scope == UpperScope::Hidden || !matches!(search, Search::Complete))
+            && self.service.local.find(&pin.cid)?.is_some_and(is_direct)
+        {
+            return Err(Error::conflict(format!(
+                "an upper pin would make the direct pin of {} recursive, and so may open private files to all users: remove \
+                 that pin in the lower cluster",
+                pin.cid
+            )));
+        }
         // A restore sends blocks before it says which of them are removed or marked private.
         let is_restoring = self.tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID);
         let is_doubtful = scope != UpperScope::Hidden && is_restoring || !matches!(search, Search::Complete);
@@ -104,7 +116,7 @@ impl Files {
 
     /// Replaces the scope `Hidden` for an upper peer on another machine, which must be able to see its pin.
     async fn scope_for_remote_peer(&self, cid: Cid) -> Result<UpperScope> {
-        let reader = self.service.view(Principal::admin(Viewer::Other));
+        let reader = self.service.view(Principal { viewer: Viewer::Other, ..(*self.principal).clone() });
         match reader.check_upper_pinning(cid, PinMode::Recursive).await {
             // The entries show the pin to the login that owns them.
             Err(error) if error.kind() == Kind::Forbidden && self.tree.needs(&cid)? => Ok(UpperScope::Hidden),

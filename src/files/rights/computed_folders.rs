@@ -1,12 +1,11 @@
 //! Notes and checks [the computed CIDs of restricted folders](computed_folders).
 
-use super::linking::links_to_private_content;
 use crate::Files;
 use cid::Cid;
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::unixfs::BlockGetter;
-use pinfold_state::tree::{computed_folders, EntryId, Lookup as _, Op, StoredCid, TreeChange, ROOT};
+use pinfold_state::tree::computed_folders::{self, FolderView};
+use pinfold_state::tree::{EntryId, Lookup as _, Op, StoredCid, TreeChange, Viewer, ROOT};
 use pinfold_state::{version, Command};
 use std::time::Duration;
 
@@ -27,8 +26,9 @@ impl Files {
     pub(crate) async fn note_computed(&self, folders: Vec<(EntryId, Cid)>) -> Result<bool> {
         let mut ops = Vec::new();
         for (id, cid) in folders {
-            let is_new = !computed_folders::is_noted(&self.tree, id, &cid)?;
-            ops.extend(is_new.then_some(Op::NoteComputed(id, StoredCid(cid))));
+            let view = self.view_of(id);
+            let is_new = !computed_folders::is_noted(&self.tree, view, &cid)?;
+            ops.extend(is_new.then_some(Op::NoteComputed(view, StoredCid(cid))));
         }
         let local = &self.service.local;
         Ok(ops.is_empty()
@@ -37,30 +37,30 @@ impl Files {
                 && self.commit_for_reader(Command::Tree(TreeChange { at: crate::now(), ops })).await)
     }
 
-    /// Those of these CIDs that were computed only for folders that the viewer may not read. Blocks.
-    pub(super) fn private_folders_among(&self, cids: &[Cid]) -> Result<Vec<Cid>> {
-        let mut private = Vec::new();
-        for cid in cids {
-            let (mut is_known, mut sees_one) = (false, false);
-            for id in computed_folders::with_cid(&self.tree, cid)? {
-                let Some(path) = self.tree.path_to(id)? else { continue };
-                is_known = true;
-                // The top folder is noted only with restricted ones in it.
-                sees_one |= id != ROOT && self.principal.sees(self.tree.access(&path)?.as_ref());
-            }
-            private.extend((is_known && !sees_one).then_some(*cid));
-        }
-        Ok(private)
+    fn view_of(&self, folder: EntryId) -> FolderView {
+        let is_filtered = folder == ROOT && self.principal.viewer != Viewer::Board;
+        FolderView { folder, reader: if is_filtered { self.principal.actor() } else { 0 } }
     }
-}
 
-/// Refuses private folders whose blocks are missing. The others are judged by their files, of which the viewer may have copies.
-pub(super) async fn check_stored(blocks: &dyn BlockGetter, private: &[Cid]) -> Result<()> {
-    for cid in private {
-        match blocks.get(cid).await {
-            Err(error) if error.kind() == Kind::NotFound => return Err(links_to_private_content()),
-            block => drop(block?),
+    /// Whether a CID was computed for a folder that the viewer may not read, and for none that they may.
+    pub(crate) fn is_private_folder(&self, cid: &Cid) -> Result<bool> {
+        let mut is_known = false;
+        for view in computed_folders::with_cid(&self.tree, cid)? {
+            let Some(path) = self.tree.path_to(view.folder)? else { continue };
+            if view == self.view_of(view.folder) && self.principal.sees(self.tree.access(&path)?.as_ref()) {
+                return Ok(false);
+            }
+            is_known = true;
         }
+        Ok(is_known)
     }
-    Ok(())
+
+    /// Refuses a direct pin, or its public mark, if the viewer may not read that block. A folder's block lists names.
+    #[boxed]
+    pub(crate) async fn check_first_block(&self, cid: Cid) -> Result<()> {
+        if self.is_private_folder(&cid)? {
+            return self.check_linked(cid, true).await;
+        }
+        self.check_unpinned_folder(cid).await
+    }
 }

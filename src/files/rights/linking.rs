@@ -3,7 +3,6 @@
 //!
 //! This file judges the links of identity CIDs, archives and new pins. [`super::block_guard`] judges uploaded blocks.
 
-use super::computed_folders;
 use crate::Files;
 use cid::{Cid, Hash};
 use futures::TryStreamExt as _;
@@ -38,6 +37,27 @@ pub enum ReadExtent {
     Entry,
     /// Everything below it too. With `asks_boards`, the blocks of other boards count.
     Archive { asks_boards: bool },
+}
+
+/// How much of a DAG a search has found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    Whole,
+    Partial,
+    /// Blocks are missing, and may be those of a [private folder](Files::is_private_folder) in it.
+    PrivateGaps,
+}
+
+impl Coverage {
+    fn check(self) -> Result<()> {
+        if self != Coverage::PrivateGaps {
+            return Ok(());
+        }
+        Err(Error::forbidden(
+            "this is or links to a private folder whose blocks are missing: ask its owner for a link, or run `ipfs files \
+             stat` on your own copy of that folder and try again",
+        ))
+    }
 }
 
 /// Visits the files and folders in DAGs, as far as their blocks are there, but not the chunks of files.
@@ -141,31 +161,37 @@ impl Files {
     /// Refuses an archive of a DAG that has a private file or folder in it, or a new claim on one. With
     /// `asks_boards`, the blocks of other boards are read too.
     pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
-        let is_complete = self.search_linked(root, asks_boards).await?;
+        let coverage = self.search_linked(root, asks_boards).await?;
+        coverage.check()?;
         // The claim of an import shows nothing.
-        if !is_complete && (asks_boards || !self.is_restoring) {
+        if coverage != Coverage::Whole && (asks_boards || !self.is_restoring) {
             self.check_not_pending(&root)?;
         }
         Ok(())
     }
 
-    /// The same, but only for what is there. Returns whether it has found all the blocks that it had to read.
+    /// The same, but only for what is there.
     #[boxed]
-    pub(crate) async fn search_linked(&self, root: Cid, asks_boards: bool) -> Result<bool> {
+    pub(crate) async fn search_linked(&self, root: Cid, asks_boards: bool) -> Result<Coverage> {
         if self.has_unpinned(&root) || !self.guards_below(&root).await? {
-            return Ok(true);
+            return Ok(Coverage::Whole);
         }
         let mut links = stored_links(vec![root]);
         let blocks = self.stored_blocks(&links, asks_boards).await?;
         let (mut walk, mut suspects) = (EntryWalk::new(&*blocks), Suspects::new());
+        let mut has_private_folder = false;
         loop {
             let files = self.clone();
-            let (found, folders, unknown) = runtime::unblock(move || {
+            let (found, is_private, unknown) = runtime::unblock(move || {
                 let (found, unknown) = files.sort_links(links)?;
-                Ok::<_, Error>((found, files.private_folders_among(&unknown)?, unknown))
+                let is_private =
+                    unknown.iter().filter(|cid| may_link(cid)).try_fold(false, |is_private, cid| {
+                        Ok::<_, Error>(is_private || files.is_private_folder(cid)?)
+                    })?;
+                Ok::<_, Error>((found, is_private, unknown))
             })
             .await?;
-            computed_folders::check_stored(&*blocks, &folders).await?;
+            has_private_folder |= is_private;
             suspects.extend(found);
             if suspects.len() >= MAX_SUSPECTS {
                 self.check_suspects(std::mem::take(&mut suspects)).await?;
@@ -183,7 +209,11 @@ impl Files {
                 )));
             }
         }
-        Ok(walk.missed.is_none())
+        Ok(match walk.missed {
+            None => Coverage::Whole,
+            Some(_) if has_private_folder => Coverage::PrivateGaps,
+            Some(_) => Coverage::Partial,
+        })
     }
 
     /// Reads this board's blocks or, with `asks_boards`, those of any board if one has any of the `roots`.
@@ -233,7 +263,7 @@ impl Files {
         }
         match extent {
             ReadExtent::Entry => Ok(()),
-            ReadExtent::Archive { asks_boards } => self.search_linked(found, asks_boards).await.map(drop),
+            ReadExtent::Archive { asks_boards } => self.search_linked(found, asks_boards).await?.check(),
         }
     }
 
@@ -353,14 +383,10 @@ impl Files {
     }
 }
 
+/// The error names no CID, since the caller need not know the ones below the root.
 fn refuse_any(suspects: &Suspects) -> Result<()> {
     if suspects.is_empty() {
         return Ok(());
     }
-    Err(links_to_private_content())
-}
-
-/// The error names no CID, since the caller need not know the ones below the root.
-pub(super) fn links_to_private_content() -> Error {
-    Error::forbidden("this links to content that belongs to a private folder: upload that content too, or ask its owner for a link")
+    Err(Error::forbidden("this links to content that belongs to a private folder: upload that content too, or ask its owner for a link"))
 }

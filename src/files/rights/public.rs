@@ -239,6 +239,11 @@ impl Files {
         if public && deleted_files::may_be_missing(&self.tree, &cid)? {
             self.check_linked(cid, true).await?;
         }
+        if public
+            && self.service.local.find(&cid)?.is_some_and(|pin| pin.mode == pinfold_state::PinMode::Direct)
+        {
+            self.check_first_block(cid).await?;
+        }
         let was_private = has_private_mark(&self.tree, self.service.local.find(&cid)?.as_ref())?;
         self.mark_pin(cid, public).await?;
         // That mark may have kept common copies in the pin of a removed folder.

@@ -163,7 +163,7 @@ impl<'d> TreeEditor<'d> {
             }
             Op::HideGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, true)?),
             Op::ForgetGarbage(cid) => Ok(self.set_hidden_garbage(&cid.0, false)?),
-            Op::NoteComputed(id, cid) => Ok(self.note_computed(id, &cid.0)?),
+            Op::NoteComputed(view, cid) => Ok(self.note_computed(view, &cid.0)?),
             Op::RequestDepth(cid) => Ok(self.request_depth(&cid.0)?),
             Op::Unfinished(id, is_unfinished) => Ok(self.set_unfinished(id, is_unfinished)?),
             Op::ConfirmDepth(cid) => Ok(self.confirm_depth(&cid.0)?),

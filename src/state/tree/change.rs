@@ -206,7 +206,7 @@ pub enum Op {
     /// Lets the requests of a [deepened](super::direct_pins) pin share its content. Needs [`version::REQUESTED_DEPTH`].
     RequestDepth(StoredCid),
     /// Notes the CID that was [computed](super::computed_folders) for a folder. Needs [`version::PENDING_SCOPES`].
-    NoteComputed(EntryId, StoredCid),
+    NoteComputed(super::computed_folders::FolderView, StoredCid),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

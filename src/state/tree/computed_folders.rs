@@ -8,44 +8,55 @@ use super::{rows, EntryId, Lookup};
 use crate::Command;
 use cid::Cid;
 use pinfold_base::error::Result;
+use serde::{Deserialize, Serialize};
 
-fn folder_key(id: EntryId) -> Vec<u8> {
-    [rows::COMPUTED, &id.to_be_bytes()].concat()
+/// A folder as one reader lists it. Serialized as is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FolderView {
+    pub folder: EntryId,
+    /// Zero, except for the top folder, whose content depends on who reads it.
+    pub reader: u64,
 }
 
-fn index_key(hash: &[u8], id: EntryId) -> Vec<u8> {
-    [rows::COMPUTED_INDEX, hash, &id.to_be_bytes()].concat()
+impl FolderView {
+    fn key(self, prefix: &[&[u8]]) -> Vec<u8> {
+        [&prefix.concat()[..], &self.folder.to_be_bytes(), &self.reader.to_be_bytes()].concat()
+    }
 }
 
-pub fn is_noted(state: &impl Lookup, folder: EntryId, cid: &Cid) -> Result<bool> {
-    Ok(state.row(&folder_key(folder))? == Some(cid.hash().to_bytes()))
+pub fn is_noted(state: &impl Lookup, view: FolderView, cid: &Cid) -> Result<bool> {
+    Ok(state.row(&view.key(&[rows::COMPUTED]))? == Some(cid.hash().to_bytes()))
 }
 
 /// The first of the folders for which this CID was computed, in any version and codec.
-pub fn with_cid(state: &impl Lookup, cid: &Cid) -> Result<Vec<EntryId>> {
+pub fn with_cid(state: &impl Lookup, cid: &Cid) -> Result<Vec<FolderView>> {
     if crate::codec::check_cid(cid).is_err() {
         return Ok(Vec::new());
     }
     let prefix = [rows::COMPUTED_INDEX, &cid.hash().to_bytes()].concat();
-    let found = state.rows(&prefix, b"", Command::MAX_BATCH)?;
-    found.iter().map(|(id, _)| Ok(rows::split_id(id)?.0)).collect()
+    let view = |key: &[u8]| {
+        let (folder, rest) = rows::split_id(key)?;
+        Ok(FolderView { folder, reader: rows::split_id(rest)?.0 })
+    };
+    state.rows(&prefix, b"", Command::MAX_BATCH)?.iter().map(|(key, _)| view(key)).collect()
 }
 
 impl TreeEditor<'_> {
     /// Ignores a folder that has been deleted since its CID was computed.
-    pub(super) fn note_computed(&mut self, folder: EntryId, cid: &Cid) -> Result<()> {
-        if !self.txn.node(folder)?.is_some_and(|node| node.is_folder()) {
+    pub(super) fn note_computed(&mut self, view: FolderView, cid: &Cid) -> Result<()> {
+        if !self.txn.node(view.folder)?.is_some_and(|node| node.is_folder()) {
             return Ok(());
         }
-        self.forget_computed(folder)?;
+        self.forget_computed(view)?;
         let hash = cid.hash().to_bytes();
-        self.txn.replace(index_key(&hash, folder), Some(Vec::new()))?;
-        self.txn.replace(folder_key(folder), Some(hash))
+        self.txn.replace(view.key(&[rows::COMPUTED_INDEX, &hash]), Some(Vec::new()))?;
+        self.txn.replace(view.key(&[rows::COMPUTED]), Some(hash))
     }
 
-    pub(super) fn forget_computed(&mut self, folder: EntryId) -> Result<()> {
-        let Some(hash) = self.txn.row(&folder_key(folder))? else { return Ok(()) };
-        self.txn.replace(index_key(&hash, folder), None)?;
-        self.txn.replace(folder_key(folder), None)
+    pub(super) fn forget_computed(&mut self, view: FolderView) -> Result<()> {
+        let key = view.key(&[rows::COMPUTED]);
+        let Some(hash) = self.txn.row(&key)? else { return Ok(()) };
+        self.txn.replace(view.key(&[rows::COMPUTED_INDEX, &hash]), None)?;
+        self.txn.replace(key, None)
     }
 }

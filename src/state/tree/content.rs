@@ -399,7 +399,7 @@ impl TreeEditor<'_> {
         self.mark_pins_dirty(&node, true);
         if node.is_folder() {
             forget_split(self.txn, node.id)?;
-            self.forget_computed(node.id)?;
+            self.forget_computed(super::computed_folders::FolderView { folder: node.id, reader: 0 })?;
         }
         if node.is_folder() || node.is_bundled() {
             self.forget_unfinished(&node)?;

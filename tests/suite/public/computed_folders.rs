@@ -1,8 +1,9 @@
 //! The CID of a restricted folder opens nothing, even while its block is missing.
 
 use super::pending_scopes::{record, scope};
-use super::upper_pins::{add_admins, cid_at, reads};
+use super::upper_pins::{add_admins, cid_at, cid_for, reads};
 use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 
 fn pins(login: &Login, board: &Peer, cid: &str) -> u16 {
@@ -69,4 +70,74 @@ fn an_upper_peer_with_the_login_of_the_owner_opens_nothing() {
     let unknown = cid_of(1);
     assert_eq!(pins_above(&tim, board, &[&unknown, &folder]), 403);
     assert_eq!(board.pinned_cids(), [file]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_top_folder_is_noted_for_each_reader_and_a_removed_folder_too() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [ann, tim] = add_admins(board);
+    board.runs("mkdir Tim; access Tim --owner tim; mkdir Ann/old");
+    for path in ["Ann/file", "Ann/old/file", "Tim/file"] {
+        board.put(path, path);
+    }
+    board.runs("rm Ann/old");
+    let listed = board.does(&["versions", "Ann/old"]);
+    let removed = listed.split_whitespace().find(|word| word.starts_with("Qm")).expect("a CID");
+    let tops = [&ann, &tim].map(|login| cid_for(login, board, ""));
+    board.does(&["ipfs", "gc"]);
+    assert_eq!(
+        [pins(&tim, board, &tops[0]), pins(&ann, board, &tops[1]), pins(&tim, board, removed)],
+        [403; 3]
+    );
+    assert_eq!(pins(&ann, board, &tops[0]), 200);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_neither_publishes_nor_opens_a_private_folder() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [_, tim] = add_admins(board);
+    board.put("Ann/file", "private");
+    let cid = cid_at(board, "Ann");
+    assert_eq!(pins(&tim, board, &format!("{cid}?mode=direct")), 403);
+    let (_, answer) = tim.ask(board, "POST /pins", &format!("{cid} direct"));
+    assert!(answer.contains("private folder"), "{answer}");
+    board.does(&["pin", "add", "--wait", "--mode", "direct", &cid]);
+    assert_eq!(tim.ask(board, &format!("POST /public/{cid}"), "").0, 403);
+    assert_ne!(pins_above(&Login::default(), board, &[&cid]), 200);
+    assert!(!reads(&tim, board, &format!("{cid}/file")));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_large_folder_of_which_only_the_first_block_is_left_cannot_be_pinned() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [_, tim] = add_admins(board);
+    let names = Vec::from_iter((0..3_500).map(|n| format!("{n:050}")));
+    let local = lower.local("large", &Vec::from_iter(names.iter().map(|name| (name.as_str(), "private"))));
+    board.does(&["add", "--wait", "--into", "Ann", &local]);
+    board.put("Ann/large/new", "changed");
+    let cid = cid_at(board, "Ann/large");
+    board.runs(&format!("pin add --wait --mode direct {cid}; ipfs gc; pin rm {cid}"));
+    assert_eq!(pins(&tim, board, &cid), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_copy_does_not_hide_the_upper_pin_of_a_common_folder() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    add_admins(board);
+    board.runs("mkdir photos");
+    board.put("photos/file", "for everybody");
+    board.runs("cp photos Ann/photos");
+    let cid = cid_at(board, "Ann/photos");
+    board.does(&["ipfs", "gc"]);
+    record(&Login::default(), board, &cid);
+    assert_eq!(cid_at(board, "photos"), cid);
+    becomes(true, || scope(board, &cid) != "hidden");
 }

@@ -122,7 +122,11 @@ fn a_private_file_keeps_its_readers_even_when_it_is_gone_or_restored() {
 }
 
 pub(super) fn cid_at(board: &Peer, path: &str) -> String {
-    let answer = send(board.proxy(), "POST", &format!("/api/v0/files/stat?arg=/{path}"), &[], None);
+    cid_for(&Login::default(), board, path)
+}
+
+pub(super) fn cid_for(login: &Login, board: &Peer, path: &str) -> String {
+    let answer = send(board.proxy(), "POST", &format!("/api/v0/files/stat?arg=/{path}"), &login.0, None);
     let stat: Value = serde_json::from_slice(&answer.expect("an answer").body).expect("JSON");
     stat["Hash"].as_str().expect("a CID").to_owned()
 }

@@ -151,13 +151,13 @@ impl MfsCall<'_> {
         } else {
             stream::iter([Ok((node.name.clone(), node))]).boxed()
         };
-        let mut out = Vec::new();
+        let (mut out, mut folders) = (Vec::new(), self.files.folder_cids());
         while let Some((name, node)) = nodes.try_next().await? {
             let (kind, size, hash) = match self.call.flag("long", false) {
                 true => (
                     u8::from(node.is_folder()),
                     if node.is_folder() { 0 } else { node.size },
-                    cids.write(&self.files.content(&node).await?.cid),
+                    cids.write(&folders.content(&node).await?.cid),
                 ),
                 false => (0, 0, String::new()),
             };
@@ -168,6 +168,7 @@ impl MfsCall<'_> {
             )?;
             out.pop();
         }
+        folders.flush().await?;
         out.extend_from_slice(if out.is_empty() { b"{\"Entries\":null}\n" } else { b"]}\n" });
         Ok(Reply::Whole(out.into()))
     }

@@ -53,7 +53,8 @@ impl Importer {
         let all = checked.ready.iter().chain(checked.shrinking.iter().map(|shrinking| &shrinking.ready));
         let roots = Vec::from_iter(
             all.filter(|ready| {
-                ready.pin.mode == PinMode::Recursive
+                (ready.pin.mode == PinMode::Recursive
+                    || author.is_private_folder(&ready.pin.cid) != Ok(false))
                     && !(author.hides_unpublished && ready.pin.mark() == Some(false))
             })
             .map(|ready| (ready.line, ready.pin.cid, ready.claim.is_some())),
