@@ -109,6 +109,8 @@ pub struct Files {
     hides_unpublished: bool,
     /// Whether links are searched even on a board whose Kubo hands any block to whoever asks.
     searches_beside_kubo: bool,
+    /// The actor whose recent uploads count, if that is not the caller.
+    uploader: Option<u64>,
     /// Whether the caller is restoring, and so may link to the files that restores hide.
     is_restoring: bool,
     /// Whether that restore has a list and no content, and so cannot bring back what was deleted here.
@@ -191,6 +193,7 @@ impl FileService {
             is_background: false,
             hides_unpublished: false,
             searches_beside_kubo: false,
+            uploader: None,
             is_restoring: false,
             has_only_list: false,
             is_adopting: false,

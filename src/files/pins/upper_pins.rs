@@ -116,7 +116,8 @@ impl Files {
 
     /// Replaces the scope `Hidden` for an upper peer on another machine, which must be able to see its pin.
     async fn scope_for_remote_peer(&self, cid: Cid) -> Result<UpperScope> {
-        let reader = self.service.view(Principal { viewer: Viewer::Other, ..(*self.principal).clone() });
+        let reader = self.service.view(Principal::admin(Viewer::Other));
+        let reader = Files { uploader: Some(self.principal.actor()), ..reader };
         match reader.check_upper_pinning(cid, PinMode::Recursive).await {
             // The entries show the pin to the login that owns them.
             Err(error) if error.kind() == Kind::Forbidden && self.tree.needs(&cid)? => Ok(UpperScope::Hidden),

@@ -1,7 +1,6 @@
 //! Decides what the pin of an upper cluster may show, from what this cluster withholds of its content.
 
 use crate::rights::access::forms_of;
-use crate::rights::linking::Coverage;
 use crate::Files;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
@@ -20,7 +19,7 @@ pub(super) const SHORT_SEARCH: Duration = Duration::from_secs(10);
 pub(super) enum Search {
     /// It has seen all that this cluster may withhold.
     Complete,
-    /// It has missed folders, which an absent board, a restore or a read of a private folder may bring.
+    /// It has missed folders, which an absent board or a restore may bring.
     Missed,
     Failed(Error),
 }
@@ -98,9 +97,7 @@ impl Files {
         let search = match runtime::timeout(limit, "the links", self.search_linked(cid, true)).await {
             Err(error) if error.kind() == Kind::Forbidden => return Ok(None),
             Err(error) => Search::Failed(error),
-            // A common folder can have the same CID, so only the blocks can tell.
-            Ok(Coverage::PrivateGaps) => Search::Missed,
-            Ok(Coverage::Partial) if could_miss || self.may_miss_blocks()? => Search::Missed,
+            Ok(false) if could_miss || self.may_miss_blocks()? => Search::Missed,
             Ok(_) => return Ok(Some(Search::Complete)),
         };
         Ok(Some(if self.withholds_anything().await? { search } else { Search::Complete }))

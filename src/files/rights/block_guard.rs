@@ -74,7 +74,8 @@ impl Files {
 
     pub(super) fn has_supplied(&self, cid: &Cid) -> bool {
         let supplied = self.service.supplied.lock();
-        supplied.fingerprints.contains(supplied.hasher.hash_one((self.principal.actor(), cid.hash())))
+        let actor = self.uploader.unwrap_or_else(|| self.principal.actor());
+        supplied.fingerprints.contains(supplied.hasher.hash_one((actor, cid.hash())))
     }
 
     /// Blocks.

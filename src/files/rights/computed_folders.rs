@@ -4,6 +4,7 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
+use pinfold_ipfs::unixfs::hash::DAG_PB;
 use pinfold_state::tree::computed_folders::{self, FolderView};
 use pinfold_state::tree::{EntryId, Lookup as _, Op, StoredCid, TreeChange, Viewer, ROOT};
 use pinfold_state::{version, Command};
@@ -47,12 +48,21 @@ impl Files {
         let mut is_known = false;
         for view in computed_folders::with_cid(&self.tree, cid)? {
             let Some(path) = self.tree.path_to(view.folder)? else { continue };
-            if view == self.view_of(view.folder) && self.principal.sees(self.tree.access(&path)?.as_ref()) {
+            // The top folder is noted only with restricted ones in it, whose rights may have changed since.
+            if view.folder != ROOT && self.principal.sees(self.tree.access(&path)?.as_ref()) {
                 return Ok(false);
             }
             is_known = true;
         }
         Ok(is_known)
+    }
+
+    /// The CID under which a private folder has links, if this one names its block with another codec.
+    pub(super) fn as_private_folder(&self, cid: Cid) -> Result<Cid> {
+        let is_alias = cid.codec() != DAG_PB
+            && self.principal.viewer != Viewer::Board
+            && self.is_private_folder(&cid)?;
+        Ok(if is_alias { Cid::new_v1(DAG_PB, *cid.hash()) } else { cid })
     }
 
     /// Refuses a direct pin, or its public mark, if the viewer may not read that block. A folder's block lists names.

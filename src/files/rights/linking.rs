@@ -39,27 +39,6 @@ pub enum ReadExtent {
     Archive { asks_boards: bool },
 }
 
-/// How much of a DAG a search has found.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Coverage {
-    Whole,
-    Partial,
-    /// Blocks are missing, and may be those of a [private folder](Files::is_private_folder) in it.
-    PrivateGaps,
-}
-
-impl Coverage {
-    fn check(self) -> Result<()> {
-        if self != Coverage::PrivateGaps {
-            return Ok(());
-        }
-        Err(Error::forbidden(
-            "this is or links to a private folder whose blocks are missing: ask its owner for a link, or run `ipfs files \
-             stat` on your own copy of that folder and try again",
-        ))
-    }
-}
-
 /// Visits the files and folders in DAGs, as far as their blocks are there, but not the chunks of files.
 pub(super) struct EntryWalk<'b> {
     blocks: &'b dyn BlockGetter,
@@ -89,7 +68,7 @@ impl<'b> EntryWalk<'b> {
         Ok(())
     }
 
-    /// The entries in the next block.
+    /// The distinct entries in the next block.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Cid>>> {
         while let Some(packed) = self.waiting.pop() {
             let cid = Cid::try_from(packed).map_err(|error| Error::internal(error.to_string()))?;
@@ -105,7 +84,8 @@ impl<'b> EntryWalk<'b> {
             return Ok(Some(if links.len() > 1 && file_size(&cid, &block).is_some() {
                 Vec::new()
             } else {
-                stored_links(links)
+                let mut distinct = HashSet::new();
+                stored_links(links).into_iter().filter(|link| distinct.insert(*link)).collect()
             }));
         }
         Ok(None)
@@ -161,20 +141,20 @@ impl Files {
     /// Refuses an archive of a DAG that has a private file or folder in it, or a new claim on one. With
     /// `asks_boards`, the blocks of other boards are read too.
     pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
-        let coverage = self.search_linked(root, asks_boards).await?;
-        coverage.check()?;
+        let is_complete = self.search_linked(root, asks_boards).await?;
         // The claim of an import shows nothing.
-        if coverage != Coverage::Whole && (asks_boards || !self.is_restoring) {
+        if !is_complete && (asks_boards || !self.is_restoring) {
             self.check_not_pending(&root)?;
         }
         Ok(())
     }
 
-    /// The same, but only for what is there.
+    /// The same, but it accepts the missing blocks of a pending pin. Returns whether it has found all that it had to read.
     #[boxed]
-    pub(crate) async fn search_linked(&self, root: Cid, asks_boards: bool) -> Result<Coverage> {
+    pub(crate) async fn search_linked(&self, root: Cid, asks_boards: bool) -> Result<bool> {
+        let root = self.as_private_folder(root)?;
         if self.has_unpinned(&root) || !self.guards_below(&root).await? {
-            return Ok(Coverage::Whole);
+            return Ok(true);
         }
         let mut links = stored_links(vec![root]);
         let blocks = self.stored_blocks(&links, asks_boards).await?;
@@ -199,6 +179,8 @@ impl Files {
             walk.descend(unknown).await?;
             let Some(next) = walk.next().await? else { break };
             links = next;
+            // Judging a private file takes a look at each of its copies.
+            links.retain(|cid| !suspects.contains(cid.hash()));
         }
         self.check_suspects(suspects).await?;
         // A Kubo that is offline does not find the blocks of other boards.
@@ -209,11 +191,13 @@ impl Files {
                 )));
             }
         }
-        Ok(match walk.missed {
-            None => Coverage::Whole,
-            Some(_) if has_private_folder => Coverage::PrivateGaps,
-            Some(_) => Coverage::Partial,
-        })
+        if has_private_folder && walk.missed.is_some() {
+            return Err(Error::forbidden(
+                "this is or links to a private folder whose blocks are missing: ask its owner for a link, or run `ipfs files \
+                 stat` on your own copy of that folder and try again",
+            ));
+        }
+        Ok(walk.missed.is_none())
     }
 
     /// Reads this board's blocks or, with `asks_boards`, those of any board if one has any of the `roots`.
@@ -263,7 +247,7 @@ impl Files {
         }
         match extent {
             ReadExtent::Entry => Ok(()),
-            ReadExtent::Archive { asks_boards } => self.search_linked(found, asks_boards).await?.check(),
+            ReadExtent::Archive { asks_boards } => self.search_linked(found, asks_boards).await.map(drop),
         }
     }
 
@@ -279,6 +263,7 @@ impl Files {
     /// folders have had, or that were computed for them. A sample keeps this cheap for all other folders.
     #[boxed]
     pub(super) async fn check_unpinned_folder(&self, root: Cid) -> Result<()> {
+        let root = self.as_private_folder(root)?;
         if !self.guards_below(&root).await? {
             return Ok(());
         }

@@ -240,7 +240,11 @@ impl Files {
             self.check_linked(cid, true).await?;
         }
         if public
-            && self.service.local.find(&cid)?.is_some_and(|pin| pin.mode == pinfold_state::PinMode::Direct)
+            && self
+                .service
+                .local
+                .find(&cid)?
+                .is_some_and(|pin| pin.mode == pinfold_state::PinMode::Direct || !may_link(&cid))
         {
             self.check_first_block(cid).await?;
         }

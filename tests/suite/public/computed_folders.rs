@@ -3,7 +3,6 @@
 use super::pending_scopes::{record, scope};
 use super::upper_pins::{add_admins, cid_at, cid_for, reads};
 use crate::support::cluster::{cid_of, Cluster, Peer};
-use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 
 fn pins(login: &Login, board: &Peer, cid: &str) -> u16 {
@@ -91,6 +90,7 @@ fn the_top_folder_is_noted_for_each_reader_and_a_removed_folder_too() {
         [pins(&tim, board, &tops[0]), pins(&ann, board, &tops[1]), pins(&tim, board, removed)],
         [403; 3]
     );
+    assert_eq!(cid_for(&ann, board, ""), tops[0]);
     assert_eq!(pins(&ann, board, &tops[0]), 200);
 }
 
@@ -108,6 +108,12 @@ fn a_direct_pin_neither_publishes_nor_opens_a_private_folder() {
     board.does(&["pin", "add", "--wait", "--mode", "direct", &cid]);
     assert_eq!(tim.ask(board, &format!("POST /public/{cid}"), "").0, 403);
     assert_ne!(pins_above(&Login::default(), board, &[&cid]), 200);
+    assert!(!reads(&tim, board, &format!("{cid}/file")));
+
+    let backup = lower.local("backup", &[]);
+    board.runs(&format!("backup --content {backup}; pin rm {cid}"));
+    record(&Login::default(), board, &cid);
+    board.refuses(&["restore", &backup], "an upper cluster keeps all");
     assert!(!reads(&tim, board, &format!("{cid}/file")));
 }
 
@@ -128,16 +134,51 @@ fn a_large_folder_of_which_only_the_first_block_is_left_cannot_be_pinned() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_private_copy_does_not_hide_the_upper_pin_of_a_common_folder() {
+fn a_pin_of_a_collected_folder_stays_hidden_when_that_changes() {
     let lower = opened();
     let board = &lower.peers[0];
-    add_admins(board);
-    board.runs("mkdir photos");
-    board.put("photos/file", "for everybody");
-    board.runs("cp photos Ann/photos");
-    let cid = cid_at(board, "Ann/photos");
+    let [_, tim] = add_admins(board);
+    board.put("Ann/file", "private");
+    let cid = cid_at(board, "Ann");
     board.does(&["ipfs", "gc"]);
     record(&Login::default(), board, &cid);
-    assert_eq!(cid_at(board, "photos"), cid);
-    becomes(true, || scope(board, &cid) != "hidden");
+    board.put("Ann/more", "changed");
+    cid_at(board, "Ann");
+    // A pending pin would be listed.
+    assert_eq!(tim.ask(board, &format!("GET /allocations/{cid}"), "").0, 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn neither_a_former_reader_nor_a_recent_unpin_opens_a_folder() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [ann, tim] = add_admins(board);
+    board.put("Ann/file", "private");
+    board.runs("access Ann --read tim");
+    let top = cid_for(&tim, board, "");
+    board.runs("access Ann --remove tim; ipfs gc");
+    assert_eq!(pins(&tim, board, &top), 403);
+
+    let cid = cid_at(board, "Ann");
+    assert_eq!((pins(&ann, board, &cid), ann.ask(board, &format!("DELETE /pins/{cid}"), "").0), (200, 200));
+    assert_eq!(pins_above(&ann, board, &[&cid]), 403);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_names_in_a_folder_are_closed_under_any_codec_and_if_its_files_are_equal() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [ann, tim] = add_admins(board);
+    for name in 0..9 {
+        board.put(&format!("Ann/{name}"), "the same");
+    }
+    let cid = cid_at(board, "Ann");
+    let raw = cid::Cid::new_v1(0x55, *cid.parse::<cid::Cid>().expect("a CID").hash()).to_string();
+    for cid in [&cid, &raw] {
+        let block = format!("{cid}?format=raw");
+        assert_eq!((reads(&ann, board, &block), reads(&tim, board, &block)), (true, false), "{cid}");
+        assert_eq!(pins(&tim, board, cid), 403, "{cid}");
+    }
 }

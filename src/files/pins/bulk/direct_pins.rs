@@ -22,11 +22,18 @@ pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin, publishes: bool) -> 
              the request has ended",
         )));
     }
+    // `old` lacks the upper claim, and the marks of other claims.
+    let record = PinReader::new(tree.0.clone()).get(&old.cid)?;
+    if record.as_ref().is_some_and(Pin::is_unshared_upper_pin) {
+        return Ok(Some(Error::conflict(
+            "an upper cluster keeps all of this CID, and a direct pin would open or share that: pin it again once the \
+             upper pin has ended",
+        )));
+    }
     if !publishes {
         return Ok(None);
     }
-    // `old` lacks the marks of other claims.
-    let mark = PinReader::new(tree.0.clone()).get(&old.cid)?.and_then(|record| record.mark());
+    let mark = record.and_then(|record| record.mark());
     Ok((mark != Some(true)).then(|| {
         Error::conflict(here(
             "the cluster keeps all of this CID, so marking a direct pin would publish more than its first \
