@@ -15,7 +15,7 @@
 //! done. However long the list is, an import must hold only the batches in flight in memory, and must not
 //! read faster than the majority commits.
 
-mod direct_pins;
+pub(super) mod direct_pins;
 mod file_pins;
 mod overrides;
 mod paths;
@@ -494,6 +494,11 @@ impl FileService {
             }
             // The line of an upper pin changes no other claim.
             if let Some(old) = existing.as_ref().filter(|_| pin.upper_pin().is_some()) {
+                let refusal = direct_pins::refusal_of_upper_pin(self.local.find(&pin.cid)?.as_ref(), &pin);
+                if let Some(refusal) = refusal.filter(|_| pin.upper_pin() == Some(UpperScope::Hidden)) {
+                    checked.summary.refuse(line, &refusal);
+                    continue;
+                }
                 pin.allocations.clone_from(&old.allocations);
                 checked.ready.push(ReadyPin { line, pin, new, claim: None, is_withheld });
                 continue;

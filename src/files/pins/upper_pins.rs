@@ -3,6 +3,7 @@
 //! Nobody here has asked for such a claim, so it gets [a scope](super::upper_scope) that shows nothing which the other claims
 //! withhold.
 
+use super::bulk::direct_pins;
 use super::upper_scope::{Search, SHORT_SEARCH};
 use crate::compat::upper_pins as compat;
 use crate::Files;
@@ -85,17 +86,9 @@ impl Files {
     /// Commits a pin as an upper claim, with the scope that its content allows.
     async fn commit_upper_pin(&self, mut pin: Pin) -> Result<()> {
         let (mut scope, search) = self.judge_upper_pin(pin.cid, SHORT_SEARCH).await?;
-        let is_direct = |own: Pin| own.has_own_pin() && own.mode == PinMode::Direct;
-        // A CID has one mode, and every user may read all of a recursive plain pin.
-        if pin.mode == PinMode::Recursive
-            && (scope == UpperScope::Hidden || !matches!(search, Search::Complete))
-            && self.service.local.find(&pin.cid)?.is_some_and(is_direct)
-        {
-            return Err(Error::conflict(format!(
-                "an upper pin would make the direct pin of {} recursive, and so may open private files to all users: remove \
-                 that pin in the lower cluster",
-                pin.cid
-            )));
+        if scope == UpperScope::Hidden || !matches!(search, Search::Complete) {
+            direct_pins::refusal_of_upper_pin(self.service.local.find(&pin.cid)?.as_ref(), &pin)
+                .map_or(Ok(()), Err)?;
         }
         // A restore sends blocks before it says which of them are removed or marked private.
         let is_restoring = self.tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID);

@@ -57,6 +57,11 @@ impl Files {
         Ok(is_known)
     }
 
+    /// Whether the top folder had this CID when the viewer last read it.
+    pub(super) fn is_own_top_folder(&self, cid: &Cid) -> Result<bool> {
+        computed_folders::is_noted(&self.tree, self.view_of(ROOT), cid)
+    }
+
     /// The CID under which a private folder has links, if this one names its block with another codec.
     pub(super) fn as_private_folder(&self, cid: Cid) -> Result<Cid> {
         let is_alias = cid.codec() != DAG_PB

@@ -286,6 +286,10 @@ impl Files {
             }
             walk.descend(unknown).await?;
         }
+        // The sample says nothing of the subfolders that were collected.
+        if walk.missed.is_some() && self.is_private_folder(&root)? && !self.is_own_top_folder(&root)? {
+            return self.search_linked(root, true).await.map(drop);
+        }
         if suspects.len() < others {
             Ok(())
         } else {

@@ -182,3 +182,21 @@ fn the_names_in_a_folder_are_closed_under_any_codec_and_if_its_files_are_equal()
         assert_eq!(pins(&tim, board, cid), 403, "{cid}");
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_shows_no_names_after_a_collection_and_takes_no_hidden_pin_from_a_backup() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [ann, tim] = add_admins(board);
+    board.runs("mkdir Ann/clinic");
+    board.put("Ann/clinic/file", "private");
+    let (cid, backup) = (cid_at(board, "Ann"), lower.local("backup", &[]));
+    record(&Login::default(), board, &cid);
+    board.runs(&format!("backup {backup}; pin rm {cid}; pin add --wait --mode direct {cid}; ipfs gc"));
+    let block = format!("{cid}?format=raw");
+    assert_eq!((reads(&ann, board, &block), reads(&tim, board, &block)), (true, false));
+    cid_at(board, "Ann");
+    board.refuses(&["restore", &backup], "would make the direct pin");
+    assert!(!reads(&tim, board, &format!("{cid}/clinic/file")));
+}

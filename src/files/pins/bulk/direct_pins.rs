@@ -27,7 +27,7 @@ pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin, publishes: bool) -> 
     if record.as_ref().is_some_and(Pin::is_unshared_upper_pin) {
         return Ok(Some(Error::conflict(
             "an upper cluster keeps all of this CID, and a direct pin would open or share that: pin it again once the \
-             upper pin has ended",
+             upper pin has ended, or is open",
         )));
     }
     if !publishes {
@@ -40,6 +40,18 @@ pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin, publishes: bool) -> 
              block: `pinfold public CID` does that",
         ))
     }))
+}
+
+/// Why an upper pin that may have private files cannot join the record `old`. Every user may read all of a recursive plain pin.
+pub(crate) fn refusal_of_upper_pin(old: Option<&Pin>, upper: &Pin) -> Option<Error> {
+    let is_direct = old.is_some_and(|old| old.has_own_pin() && old.mode == PinMode::Direct);
+    (is_direct && upper.mode == PinMode::Recursive).then(|| {
+        Error::conflict(format!(
+            "an upper pin would make the direct pin of {} recursive, and so may open private files to all users: remove \
+             that pin in the lower cluster",
+            upper.cid
+        ))
+    })
 }
 
 /// The mark of a direct pin that a line makes recursive. Only the line can publish the rest.
