@@ -494,7 +494,7 @@ impl FileService {
             }
             // The line of an upper pin changes no other claim.
             if let Some(old) = existing.as_ref().filter(|_| pin.upper_pin().is_some()) {
-                let refusal = direct_pins::refusal_of_upper_pin(self.local.find(&pin.cid)?.as_ref(), &pin);
+                let refusal = direct_pins::refusal_of_upper_pin(Some(old), &pin);
                 if let Some(refusal) = refusal.filter(|_| pin.upper_pin() == Some(UpperScope::Hidden)) {
                     checked.summary.refuse(line, &refusal);
                     continue;

@@ -4,7 +4,7 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::unixfs::hash::DAG_PB;
+use pinfold_ipfs::unixfs::{hash::DAG_PB, may_link};
 use pinfold_state::tree::computed_folders::{self, FolderView};
 use pinfold_state::tree::{EntryId, Lookup as _, Op, StoredCid, TreeChange, Viewer, ROOT};
 use pinfold_state::{version, Command};
@@ -55,6 +55,11 @@ impl Files {
             is_known = true;
         }
         Ok(is_known)
+    }
+
+    pub(super) fn any_private_folder(&self, links: &[Cid]) -> Result<bool> {
+        let mut folders = links.iter().filter(|cid| may_link(cid));
+        folders.try_fold(false, |is_private, cid| Ok(is_private || self.is_private_folder(cid)?))
     }
 
     /// Whether the top folder had this CID when the viewer last read it.

@@ -164,11 +164,7 @@ impl Files {
             let files = self.clone();
             let (found, is_private, unknown) = runtime::unblock(move || {
                 let (found, unknown) = files.sort_links(links)?;
-                let is_private =
-                    unknown.iter().filter(|cid| may_link(cid)).try_fold(false, |is_private, cid| {
-                        Ok::<_, Error>(is_private || files.is_private_folder(cid)?)
-                    })?;
-                Ok::<_, Error>((found, is_private, unknown))
+                Ok::<_, Error>((found, files.any_private_folder(&unknown)?, unknown))
             })
             .await?;
             has_private_folder |= is_private;
@@ -272,6 +268,7 @@ impl Files {
             && inline_content(&root).is_none();
         let blocks = self.stored_blocks(&roots, !is_here).await?;
         let (mut walk, mut suspects, mut others) = (EntryWalk::new(&*blocks), Suspects::new(), 0);
+        let mut has_private_folder = self.is_private_folder(&root)?;
         walk.descend(roots).await?;
         for _ in 0..2 * SAMPLE {
             let Some(mut links) = walk.next().await? else { break };
@@ -279,6 +276,7 @@ impl Files {
             let (files, count) = (self.clone(), links.len().max(1));
             let (found, mut unknown) = runtime::unblock(move || files.sort_links(links)).await?;
             unknown.retain(may_link);
+            has_private_folder |= self.any_private_folder(&unknown)?;
             others += count - found.len() - unknown.len();
             suspects.extend(found);
             if suspects.len() + others >= SAMPLE {
@@ -287,7 +285,7 @@ impl Files {
             walk.descend(unknown).await?;
         }
         // The sample says nothing of the subfolders that were collected.
-        if walk.missed.is_some() && self.is_private_folder(&root)? && !self.is_own_top_folder(&root)? {
+        if walk.missed.is_some() && has_private_folder && !self.is_own_top_folder(&root)? {
             return self.search_linked(root, true).await.map(drop);
         }
         if suspects.len() < others {

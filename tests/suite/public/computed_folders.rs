@@ -199,4 +199,27 @@ fn a_direct_pin_shows_no_names_after_a_collection_and_takes_no_hidden_pin_from_a
     cid_at(board, "Ann");
     board.refuses(&["restore", &backup], "would make the direct pin");
     assert!(!reads(&tim, board, &format!("{cid}/clinic/file")));
+
+    board.put("Ann/more", "changed");
+    cid_at(board, "Ann");
+    board.does(&["ipfs", "gc"]);
+    assert!(!reads(&tim, board, &block));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_list_with_a_direct_and_a_hidden_pin_of_one_folder_opens_nothing() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [_, tim] = add_admins(board);
+    board.put("Ann/file", "private");
+    let cid = cid_at(board, "Ann");
+    record(&Login::default(), board, &cid);
+    let hidden = board.json("GET", &format!("/allocations/{cid}"));
+    board.runs(&format!("pin rm {cid}; pin add --mode direct {cid}"));
+    let direct = board.json("GET", &format!("/allocations/{cid}"));
+    board.does(&["pin", "rm", &cid]);
+    let (_, answer) = Login::default().ask(board, "POST /pins", &format!("{direct}\n{hidden}\n"));
+    assert!(answer.contains("would make the direct pin"), "{answer}");
+    assert!(!reads(&tim, board, &format!("{cid}/file")));
 }
