@@ -81,6 +81,12 @@ impl Files {
     pub async fn backup_reader(&self, cids: &[String]) -> Result<Arc<dyn BlockGetter>> {
         let blocks = self.ipfs_for(&[]).await?.block_reader(true)?;
         self.check_contents(cids).await?;
+        for cid in cids.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
+            let is_private = self.principal.viewer != Viewer::Board && self.is_private_folder(&cid)?;
+            if is_private && self.deciding_record(&cid)?.is_none() {
+                self.check_unpinned_folder(cid).await?;
+            }
+        }
         Ok(self.service.placement.only_stored(blocks))
     }
 

@@ -180,6 +180,8 @@ fn the_names_in_a_folder_are_closed_under_any_codec_and_if_its_files_are_equal()
         let block = format!("{cid}?format=raw");
         assert_eq!((reads(&ann, board, &block), reads(&tim, board, &block)), (true, false), "{cid}");
         assert_eq!(pins(&tim, board, cid), 403, "{cid}");
+        let saves = |login: &Login| login.ask(board, "POST /backup/blocks", &format!("[\"{cid}\"]")).0;
+        assert_eq!((saves(&ann), saves(&tim)), (200, 403), "{cid}");
     }
 }
 
@@ -221,5 +223,10 @@ fn a_list_with_a_direct_and_a_hidden_pin_of_one_folder_opens_nothing() {
     board.does(&["pin", "rm", &cid]);
     let (_, answer) = Login::default().ask(board, "POST /pins", &format!("{direct}\n{hidden}\n"));
     assert!(answer.contains("would make the direct pin"), "{answer}");
+    assert!(!reads(&tim, board, &format!("{cid}/file")));
+
+    board.does(&["pin", "rm", &cid]);
+    let summary = Login::default().json(board, "POST /pins?keep=true", &format!("{hidden}\n{direct}\n"));
+    assert_eq!((&summary["added"], &summary["errors"][0]["line"]), (&1.into(), &2.into()), "{summary}");
     assert!(!reads(&tim, board, &format!("{cid}/file")));
 }
