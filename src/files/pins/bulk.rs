@@ -462,20 +462,20 @@ impl FileService {
                 }
             };
             let earlier = drafted.get(&pin.cid).map(|at| checked.ready[*at].pin.clone());
-            // An upper pin is no plain pin for a later line to keep.
-            let existing =
-                match earlier.filter(|earlier| earlier.upper_pin().is_none() || pin.upper_pin().is_some()) {
-                    Some(earlier) => Some(earlier),
-                    // A read error is not this line's fault, so it ends the import.
-                    None => match self.local.find_plain(&pin.cid)? {
-                        // Its claim can end before any entry has come.
-                        Some(old) if is_for_files && files.tree.is_only_restored(&old)? => {
-                            pin.allocations = old.allocations;
-                            None
-                        }
-                        found => found,
-                    },
-                };
+            // An upper pin is no plain pin for a later line to keep, but it does serve that line's entries.
+            let wants_own_pin = pin.upper_pin().is_none() && !is_for_files;
+            let existing = match earlier.filter(|earlier| earlier.upper_pin().is_none() || !wants_own_pin) {
+                Some(earlier) => Some(earlier),
+                // A read error is not this line's fault, so it ends the import.
+                None => match self.local.find_plain(&pin.cid)? {
+                    // Its claim can end before any entry has come.
+                    Some(old) if is_for_files && files.tree.is_only_restored(&old)? => {
+                        pin.allocations = old.allocations;
+                        None
+                    }
+                    found => found,
+                },
+            };
             let cid = pin.cid;
             let new = existing.is_none();
             // The line only provides the pin for the file entries that follow it. Those make a direct pin recursive,

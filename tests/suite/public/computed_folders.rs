@@ -229,4 +229,10 @@ fn a_list_with_a_direct_and_a_hidden_pin_of_one_folder_opens_nothing() {
     let summary = Login::default().json(board, "POST /pins?keep=true", &format!("{hidden}\n{direct}\n"));
     assert_eq!((&summary["added"], &summary["errors"][0]["line"]), (&1.into(), &2.into()), "{summary}");
     assert!(!reads(&tim, board, &format!("{cid}/file")));
+
+    board.does(&["pin", "rm", &cid]);
+    let mut for_files = hidden.clone();
+    (for_files["metadata"], for_files["only_requested"]) = (serde_json::Value::Null, true.into());
+    Login::default().json(board, "POST /pins?keep=true", &format!("{hidden}\n{for_files}\n"));
+    assert!(!reads(&tim, board, &format!("{cid}/file")));
 }
