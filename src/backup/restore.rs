@@ -423,6 +423,7 @@ impl RestoreReport {
         self.pins.changed = sent.total.changed;
         self.pins.unchanged = sent.total.unchanged;
         self.note_short(sent.total.short);
+        self.notes.extend_from_slice(&sent.total.notes);
         self.notes.extend(
             (scope.expired > 0).then(|| format!("skipped {}", counted(scope.expired, "expired pin"))),
         );

@@ -1,6 +1,7 @@
 //! Converts between entries and UnixFS: computes a folder's CID on demand, and builds entries from a DAG.
 
 use super::{new_entry, Files, PlacedEntry, Subtree, WriteTarget};
+use crate::pins::awaited_blocks::WithheldBlocks;
 use crate::uploads::add::MAX_ENTRIES;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -111,8 +112,17 @@ impl Files {
 
     /// Like [`Files::content`] for many nodes, whose blocks are stored together.
     pub fn folder_cids(&self) -> FolderCids {
-        let (blocks, last, restricted) = Default::default();
-        FolderCids { files: self.clone(), blocks, last, is_stopped: false, restricted, can_note: true }
+        let (blocks, private, is_private, last, withheld, restricted) = Default::default();
+        FolderCids {
+            files: self.clone(),
+            blocks,
+            private,
+            is_private,
+            last,
+            withheld,
+            restricted,
+            can_note: true,
+        }
     }
 
     fn build<'a>(
@@ -135,6 +145,7 @@ impl Files {
                     .add(raw::bytes(&name).as_ref(), &self.build(&inner, is_restricted, sink).await?)
                     .await?;
             }
+            sink.is_private = has_private_files;
             let done = finish_folder(entries, node, sink).await?;
             sink.restricted.extend(has_private_files.then_some((node.id, done.cid)));
             Ok(done)
@@ -213,9 +224,12 @@ impl BlockGetter for TimeoutGetter {
 pub struct FolderCids {
     files: Files,
     blocks: Vec<Block>,
+    /// Those of `blocks` that belong to folders with private files.
+    private: Vec<Cid>,
+    /// Whether the next block does.
+    is_private: bool,
     last: Option<Block>,
-    /// Whether a block was not admitted. The folders around it come later, and would look harmless without it.
-    is_stopped: bool,
+    withheld: WithheldBlocks,
     /// The folders with private files whose CIDs are yet to be noted.
     restricted: Vec<(EntryId, Cid)>,
     /// False after a failed commit, so that the reader waits only once.
@@ -237,27 +251,26 @@ impl FolderCids {
     /// Call this before the CIDs are handed out.
     #[boxed]
     pub async fn flush(&mut self) -> Result<()> {
-        let restricted = std::mem::take(&mut self.restricted);
+        let private = std::mem::take(&mut self.private);
+        self.withheld.extend(&self.files.awaited_by_unchecked_pins(&private).await?);
+        let mut restricted = std::mem::take(&mut self.restricted);
+        // The next read would take the pins of a noted CID for checked.
+        restricted.retain(|(_, cid)| !self.withheld.contains(cid));
         self.can_note = self.can_note && self.files.note_computed(restricted).await?;
-        let mut blocks = std::mem::take(&mut self.blocks);
-        let admitted = if self.is_stopped { 0 } else { self.files.admit_folder_blocks(&blocks).await? };
-        self.is_stopped |= admitted < blocks.len();
-        blocks.truncate(admitted);
-        if blocks.is_empty() {
-            return Ok(());
-        }
-        self.files.service.local.ipfs().put_blocks(blocks).await
+        self.files.store_folder_blocks(std::mem::take(&mut self.blocks), &mut self.withheld).await
     }
 }
 
 #[async_trait]
 impl BlockSink for FolderCids {
     async fn put(&mut self, block: Block) -> Result<()> {
+        // A folder's first block comes last, and has to stay here until that folder is among the `restricted`.
+        if self.blocks.len() >= BLOCKS_PER_WRITE {
+            self.flush().await?;
+        }
+        self.private.extend(self.is_private.then_some(block.cid));
         self.last = Some(block.clone());
         self.blocks.push(block);
-        match self.blocks.len() {
-            BLOCKS_PER_WRITE.. => self.flush().await,
-            _ => Ok(()),
-        }
+        Ok(())
     }
 }

@@ -156,7 +156,8 @@ impl CommandFamily for PinChange {
 pub(super) fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(ApplyError::Answer)?;
-    let inherited = tree::inherited_mark(txn, &pin.cid, tree::NewClaim::Pin)?;
+    let kind = if pin.upper_pin().is_some() { tree::NewClaim::UpperPin } else { tree::NewClaim::Pin };
+    let inherited = tree::inherited_mark(txn, &pin.cid, kind)?;
     let has_upper_pins = txn.speaks(version::UPPER_PINS)?;
     if let Some(scope) = pin.upper_pin().filter(|_| has_upper_pins) {
         pin.keep_mark(inherited);

@@ -179,8 +179,33 @@ fn load(txn: &mut Transaction, cid: &cid::Cid) -> Result<Option<Claims>> {
     Ok(Some(claims))
 }
 
+/// Refuses an upper pin that may have private files, if it would deepen the plain pin `own`. Every user may read all of a
+/// recursive plain pin.
+pub fn check_depth(own: &Pin, upper: &Pin) -> Result<()> {
+    if own.is_first_block_only() && upper.mode == PinMode::Recursive {
+        return Err(Error::conflict(format!(
+            "an upper pin would make the direct pin of {} recursive, and so may open private files to all users: end any \
+             unfinished restore and start all boards of the lower cluster, or remove that pin there",
+            upper.cid
+        )));
+    }
+    Ok(())
+}
+
+/// Call this before an upper claim is added that is hidden or pending.
+fn check_beside_own_pin(txn: &mut Transaction, upper: &Pin) -> ApplyResult<()> {
+    if !txn.speaks(version::PINS_OF_PRIVATE_FOLDERS)? {
+        return Ok(());
+    }
+    let own = txn.pin(&upper.cid)?.filter(Pin::has_own_pin);
+    own.map_or(Ok(()), |own| check_depth(&own, upper).map_err(ApplyError::Answer))
+}
+
 /// Adds the upper claim for which `pin` stands, and returns the record.
 pub(super) fn add(txn: &mut Transaction, mut pin: Pin, scope: UpperScope) -> ApplyResult<Pin> {
+    if scope == UpperScope::Hidden {
+        check_beside_own_pin(txn, &pin)?;
+    }
     pin.expire_at = Timestamp::ZERO;
     let Some(mut claims) = load(txn, &pin.cid)? else {
         pin.check().map_err(ApplyError::Answer)?;
@@ -266,7 +291,9 @@ pub enum UpperPinChange {
 }
 
 fn add_pending(txn: &mut Transaction, record: &[u8]) -> ApplyResult<Option<Event>> {
-    let cid = pins::put(txn, Pin::decode(record)?, true)?.cid;
+    let pin = Pin::decode(record)?;
+    check_beside_own_pin(txn, &pin)?;
+    let cid = pins::put(txn, pin, true)?.cid;
     pending_scopes::change(txn, &cid, Claims::defer_upper_scope)?;
     Ok(txn.pin(&cid)?.map(|pin| Event::Pinned(Arc::new(pin))))
 }

@@ -178,6 +178,7 @@ mod public {
     mod added_marks;
     mod announcing;
     mod archives;
+    mod awaited_blocks;
     mod catalogue;
     mod codecs;
     mod computed_folders;

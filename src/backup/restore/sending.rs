@@ -230,6 +230,8 @@ impl<'a> PinSender<'a> {
             sent.total.unchanged += report.unchanged;
             sent.total.unmarked += report.unmarked;
             sent.total.short += report.short;
+            sent.total.notes.extend(report.notes);
+            sent.total.notes.truncate(MAX_REASONS);
         }
         Ok(())
     }

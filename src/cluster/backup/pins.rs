@@ -81,6 +81,9 @@ pub struct PinsReport {
     #[serde(default)]
     pub short: u64,
     pub failed: Vec<FailedPin>,
+    /// What else has changed about existing pins, in sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -378,6 +381,7 @@ impl PinRestore {
         self.report.added += imported.added + settled;
         self.report.changed += imported.changed.saturating_sub(settled);
         self.report.unchanged += imported.unchanged;
+        self.report.notes.extend(imported.notes.into_iter().map(|note| note.text));
         Ok(pinned)
     }
 }

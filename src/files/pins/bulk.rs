@@ -15,7 +15,7 @@
 //! done. However long the list is, an import must hold only the batches in flight in memory, and must not
 //! read faster than the majority commits.
 
-pub(super) mod direct_pins;
+mod direct_pins;
 mod file_pins;
 mod overrides;
 mod paths;
@@ -24,6 +24,7 @@ mod rights;
 
 pub use preview::PlannedPin;
 
+use crate::compat::upper_pins::check_beside_direct_pin;
 use crate::{FileService, Files};
 use cid::Cid;
 use futures::{Stream, StreamExt};
@@ -496,7 +497,7 @@ impl FileService {
             }
             // The line of an upper pin changes no other claim.
             if let Some(old) = existing.as_ref().filter(|_| pin.upper_pin().is_some()) {
-                let refusal = direct_pins::refusal_of_upper_pin(Some(old), &pin);
+                let refusal = check_beside_direct_pin(Some(old), &pin).err();
                 if let Some(refusal) = refusal.filter(|_| pin.upper_pin() == Some(UpperScope::Hidden)) {
                     checked.summary.refuse(line, &refusal);
                     continue;

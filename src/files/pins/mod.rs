@@ -9,6 +9,7 @@
 //! | `upper_scope` | what such a claim may show |
 //! | `pending_scopes`, `search_schedule` | the leader decides that later, if the content could not be searched |
 //! | `upper_restores` | what a restore changes about it |
+//! | `awaited_blocks` | storing the computed block of a folder that a pin is waiting for |
 //! | `bulk` | lists of pins and files |
 //! | `expiry` | ending the claims that have expired |
 //! | `copies` | how many copies files have |
@@ -21,6 +22,7 @@
 //! | `upgrade` | converting named pins to entries |
 
 mod awaited;
+pub(super) mod awaited_blocks;
 pub mod bulk;
 pub(super) mod claim_check;
 mod copies;

@@ -9,7 +9,6 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::boxed;
-use pinfold_ipfs::Block;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid};
 use pinfold_state::upper_pins::{UpperPinChange, UpperScope};
 use pinfold_state::{pending_scopes, version, Command, Pin, PinMode};
@@ -54,26 +53,6 @@ impl Files {
             }
         }
         Ok(())
-    }
-
-    /// Takes the computed blocks of folders, and returns how many may be stored, from the first on. An upper pin that has
-    /// been waiting for one of them could not be searched, so it has to become pending first.
-    #[boxed]
-    pub(crate) async fn admit_folder_blocks(&self, blocks: &[Block]) -> Result<usize> {
-        let mut pinned = Vec::new();
-        for form in blocks.iter().flat_map(|block| forms_of(&block.cid)) {
-            pinned.extend(self.service.local.find(&form)?.filter(shows_anything).map(|pin| pin.cid));
-        }
-        if pinned.is_empty() || !self.has_pending_scopes() || !self.withholds_anything().await? {
-            return Ok(blocks.len());
-        }
-        let mut is_here = self.service.placement.are_stored(pinned.clone()).await?.into_iter();
-        pinned.retain(|_| is_here.next() != Some(true));
-        let (waiting, _) = self.on_no_known_board(pinned).await;
-        if waiting.is_empty() || self.commit_for_reader(Command::UpperPin(deferral(&waiting))).await {
-            return Ok(blocks.len());
-        }
-        Ok(blocks.iter().take_while(|block| waiting.iter().all(|cid| cid.hash() != block.cid.hash())).count())
     }
 
     /// Those of these blocks that no board has confirmed, and whether all boards have answered.

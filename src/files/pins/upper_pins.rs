@@ -3,7 +3,6 @@
 //! Nobody here has asked for such a claim, so it gets [a scope](super::upper_scope) that shows nothing which the other claims
 //! withhold.
 
-use super::bulk::direct_pins;
 use super::upper_scope::{Search, SHORT_SEARCH};
 use crate::compat::upper_pins as compat;
 use crate::Files;
@@ -87,8 +86,7 @@ impl Files {
     async fn commit_upper_pin(&self, mut pin: Pin) -> Result<()> {
         let (mut scope, search) = self.judge_upper_pin(pin.cid, SHORT_SEARCH).await?;
         if scope == UpperScope::Hidden || !matches!(search, Search::Complete) {
-            direct_pins::refusal_of_upper_pin(self.service.local.find(&pin.cid)?.as_ref(), &pin)
-                .map_or(Ok(()), Err)?;
+            compat::check_beside_direct_pin(self.service.local.find(&pin.cid)?.as_ref(), &pin)?;
         }
         // A restore sends blocks before it says which of them are removed or marked private.
         let is_restoring = self.tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID);
@@ -130,6 +128,10 @@ impl Files {
         if !self.has_pending_scopes() {
             return self.narrow_by_pinning(cid, scope).await;
         }
+        self.narrow_scope(cid, scope).await
+    }
+
+    pub(super) async fn narrow_scope(&self, cid: Cid, scope: UpperScope) -> Result<()> {
         if self.widest_scope(&cid)?.is_none_or(|widest| widest >= scope) {
             return Ok(());
         }

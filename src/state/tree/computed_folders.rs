@@ -4,8 +4,11 @@
 //! that a claim on that CID would open private files.
 
 use super::apply::TreeEditor;
-use super::{rows, EntryId, Lookup};
-use crate::Command;
+use super::publicity::is_private_in;
+use super::{rows, EntryId, Lookup, REMOVED, ROOT};
+use crate::transaction::Transaction;
+use crate::upper_pins::UpperScope;
+use crate::{version, Command, Pin};
 use cid::Cid;
 use pinfold_base::error::Result;
 use serde::{Deserialize, Serialize};
@@ -39,6 +42,30 @@ pub fn with_cid(state: &impl Lookup, cid: &Cid) -> Result<Vec<FolderView>> {
         Ok(FolderView { folder, reader: rows::split_id(rest)?.0 })
     };
     state.rows(&prefix, b"", Command::MAX_BATCH)?.iter().map(|(key, _)| view(key)).collect()
+}
+
+/// Whether a new pin or request gets a private mark, because only restricted folders are known to have its CID. Their files
+/// are not users of that pin, so nothing else would keep `--all` from sharing them.
+pub(super) fn passes_on_mark(txn: &mut Transaction, cid: &Cid) -> Result<bool> {
+    let is_hidden = |old: Pin| old.upper_pin() == Some(UpperScope::Hidden) && old.requests.is_empty();
+    let views = with_cid(&*txn, cid)?;
+    if views.is_empty()
+        || !txn.speaks(version::PINS_OF_PRIVATE_FOLDERS)?
+        || !txn.pin(cid)?.is_none_or(is_hidden)
+    {
+        return Ok(false);
+    }
+    let mut is_private = false;
+    for view in views {
+        let Some(path) = txn.path_to(view.folder)? else { continue };
+        // The top folder is noted only with restricted ones in it.
+        if view.folder == ROOT || is_private_in(&[ROOT, REMOVED], &path, &*txn)? {
+            is_private = true;
+        } else if path.area() == ROOT {
+            return Ok(false);
+        }
+    }
+    Ok(is_private)
 }
 
 impl TreeEditor<'_> {

@@ -22,6 +22,8 @@ pub(crate) enum NewClaim {
     Entry,
     /// A plain pin or a request.
     Pin,
+    /// Like a pin, but its scope says what it shows of a folder that has no pin.
+    UpperPin,
 }
 
 /// Records that the pin of a folder has been split.
@@ -52,7 +54,7 @@ fn forget_former_pin(txn: &mut Transaction, folder: EntryId) -> Result<()> {
     txn.replace(rows::former_pin(&rows::split_cid(&keeper)?, folder), None)
 }
 
-/// The private mark that a new claim on a CID gets from the folders that were added with it.
+/// The private mark that a new claim on a CID gets from the folders that were added with it, or that have it now.
 pub(crate) fn inherited_mark(txn: &mut Transaction, cid: &Cid, claim: NewClaim) -> Result<Option<bool>> {
     let since = if claim == NewClaim::Entry { version::PRUNED_MARKS } else { version::REPINNED_MARKS };
     if !txn.speaks(since)? {
@@ -63,7 +65,8 @@ pub(crate) fn inherited_mark(txn: &mut Transaction, cid: &Cid, claim: NewClaim) 
     let is_inherited = is_private(rest.as_ref(), &*txn)?
         || txn.speaks(version::REPINNED_MARKS)?
             && has_private_folder(&*txn, cid, rest.as_ref(), claim)?
-            && txn.pin(cid)?.is_none();
+            && txn.pin(cid)?.is_none()
+        || claim == NewClaim::Pin && super::computed_folders::passes_on_mark(txn, cid)?;
     Ok(is_inherited.then_some(false))
 }
 

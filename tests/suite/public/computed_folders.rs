@@ -1,11 +1,13 @@
 //! The CID of a restricted folder opens nothing, even while its block is missing.
 
+use super::ended_marks::{assert_withheld, public_board};
 use super::pending_scopes::{record, scope};
 use super::upper_pins::{add_admins, cid_at, cid_for, reads};
 use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 
-fn pins(login: &Login, board: &Peer, cid: &str) -> u16 {
+pub(super) fn pins(login: &Login, board: &Peer, cid: &str) -> u16 {
     login.ask(board, &format!("POST /pins/{cid}"), "").0
 }
 
@@ -235,4 +237,56 @@ fn a_list_with_a_direct_and_a_hidden_pin_of_one_folder_opens_nothing() {
     (for_files["metadata"], for_files["only_requested"]) = (serde_json::Value::Null, true.into());
     Login::default().json(board, "POST /pins?keep=true", &format!("{hidden}\n{for_files}\n"));
     assert!(!reads(&tim, board, &format!("{cid}/file")));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_pin_of_a_private_folder_is_published_only_by_a_mark() {
+    let (cluster, stranger) = public_board("--all");
+    let board = &cluster.peers[0];
+    for mode in ["direct", "recursive"] {
+        board.runs(&format!("mkdir ann/{mode}"));
+        board.put(&format!("ann/{mode}/file"), mode);
+        let cid = cid_at(board, &format!("ann/{mode}"));
+        board.does(&["pin", "add", "--wait", "--mode", mode, &cid]);
+        assert_withheld(board, &stranger, &cid, mode);
+        board.does(&["public", &cid]);
+        becomes(true, || stranger.gets(&cid));
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_direct_pin_keeps_the_names_in_a_private_folder_out_of_other_admins_backups() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [ann, tim] = add_admins(board);
+    board.put("Ann/file", "private");
+    let cid = cid_at(board, "Ann");
+    assert_eq!(pins(&ann, board, &format!("{cid}?mode=direct")), 200);
+    for later in ["one", "two"] {
+        let saves = |login: &Login| login.ask(board, "POST /backup/blocks", &format!("[\"{cid}\"]")).0;
+        assert_eq!((saves(&ann), saves(&tim)), (200, 403), "{later}");
+        board.put(&format!("Ann/{later}"), later);
+        cid_at(board, "Ann");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_upper_pin_does_not_deepen_a_direct_pin_during_a_restore() {
+    let (saved, mut lower) = (opened(), opened());
+    let (local, backup) = (saved.local("papers", &[("a", "first")]), saved.local("backup", &[]));
+    saved.peers[0].runs(&format!("add --wait {local}; backup --content {backup}"));
+    lower.peers[0].split_batches();
+    let board = &lower.peers[0];
+    board.runs("mkdir folder");
+    board.put("folder/file", "content");
+    let cid = cid_at(board, "folder");
+    board.does(&["pin", "add", "--wait", "--mode", "direct", &cid]);
+    assert!(!board.stopping_after(2, || board.ctl(&["restore", "--no-accounts", &backup])).status.success());
+    assert_ne!(pins_above(&Login::default(), board, &[&cid]), 200);
+    assert_eq!(board.json("GET", &format!("/allocations/{cid}"))["mode"], "direct");
+    board.does(&["restore", "--no-accounts", &backup]);
+    assert_eq!(pins_above(&Login::default(), board, &[&cid]), 200);
 }

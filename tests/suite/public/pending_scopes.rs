@@ -304,3 +304,19 @@ fn an_import_says_when_it_hides_an_upper_pin() {
     assert!(answer.contains("is now hidden") && answer.contains(r#""changed":1"#), "{answer}");
     assert_eq!(scope(board, &cid), "hidden");
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_restore_says_when_it_hides_an_upper_pin() {
+    let lower = opened();
+    let (board, backup) = (&lower.peers[0], lower.local("backup", &[]));
+    add_admins(board);
+    board.put("Ann/file", "private");
+    let cid = cid_at(board, "Ann");
+    record(&Login::default(), board, &cid);
+    board.runs(&format!("backup {backup}; pin rm {cid}; access Ann --everyone"));
+    record(&Login::default(), board, &cid);
+    let told = board.ctl(&["restore", &backup]);
+    assert!(String::from_utf8_lossy(&told.stderr).contains(&format!("{cid} is now hidden")), "{told:?}");
+    assert_eq!(scope(board, &cid), "hidden");
+}

@@ -42,18 +42,6 @@ pub(super) fn refusal(tree: &Tree, old: &Pin, wanted: &Pin, publishes: bool) -> 
     }))
 }
 
-/// Why an upper pin that may have private files cannot join the record `old`. Every user may read all of a recursive plain pin.
-pub(crate) fn refusal_of_upper_pin(old: Option<&Pin>, upper: &Pin) -> Option<Error> {
-    let is_direct = old.is_some_and(|old| old.has_own_pin() && old.mode == PinMode::Direct);
-    (is_direct && upper.mode == PinMode::Recursive).then(|| {
-        Error::conflict(format!(
-            "an upper pin would make the direct pin of {} recursive, and so may open private files to all users: remove \
-             that pin in the lower cluster",
-            upper.cid
-        ))
-    })
-}
-
 /// The mark of a direct pin that a line makes recursive. Only the line can publish the rest.
 pub(super) fn mark_when_deepened(old: &Pin, wanted: &Pin) -> Option<bool> {
     if old.mark() == Some(true) && old.is_first_block_only() {

@@ -14,7 +14,7 @@ const EXPIRY: Timestamp = Timestamp { secs: 99, nanos: 0 };
 
 fn world() -> World {
     let mut world = World::new();
-    world.command(Command::Version(RaiseVersion(version::PENDING_SCOPES))).expect("accepted");
+    world.command(Command::Version(RaiseVersion(version::PINS_OF_PRIVATE_FOLDERS))).expect("accepted");
     world
 }
 
@@ -173,6 +173,30 @@ fn the_mark_of_a_direct_pin_does_not_publish_a_recursive_upper_pin() {
     let record = PinReader::new(world.tree.0.clone()).get(&root).expect("readable").expect("pinned");
     assert_eq!(record.mode, PinMode::Recursive);
     assert_eq!(is_public(&record, PublicScope::All, &world.tree), Ok(false));
+}
+
+#[test]
+fn no_hidden_or_pending_upper_pin_deepens_a_direct_pin() {
+    let root = cid::Cid::new_v1(DAG_PB, *cid("a").hash());
+    let upper = |mode, scope| {
+        let mut upper = Pin { cid: root, mode, ..pin("a") };
+        upper.make_upper_pin(scope);
+        upper
+    };
+    for (version, mode, answer) in [
+        (version::PENDING_SCOPES, PinMode::Recursive, Ok(())),
+        (version::PINS_OF_PRIVATE_FOLDERS, PinMode::Direct, Ok(())),
+        (version::PINS_OF_PRIVATE_FOLDERS, PinMode::Recursive, Err(Kind::Conflict)),
+    ] {
+        let hidden = Command::Pin(PinChange::Claim(vec![upper(mode, UpperScope::Hidden)]));
+        let pending = Command::UpperPin(UpperPinChange::AddPending(upper(mode, UpperScope::Open).encode()));
+        for command in [hidden, pending] {
+            let mut world = World::new();
+            world.command(Command::Version(RaiseVersion(version))).expect("accepted");
+            world.pin(PinChange::Claim(vec![Pin { cid: root, mode: PinMode::Direct, ..own() }]));
+            assert_eq!(world.command(command), answer, "{version} {mode:?}");
+        }
+    }
 }
 
 #[test]

@@ -1,0 +1,119 @@
+//! A pin that was made while its first block was missing could not be searched for private files. If that block is a folder's,
+//! a read computes it again, and must not complete the pin unchecked. See decision 61.
+
+use super::pending_scopes::{deferral, shows_anything};
+use super::search_schedule::GRACE;
+use crate::rights::access::forms_of;
+use crate::Files;
+use cid::{Cid, Hash};
+use pinfold_base::error::Result;
+use pinfold_base::runtime::boxed;
+use pinfold_ipfs::unixfs::{hash::RAW, links_of};
+use pinfold_ipfs::Block;
+use pinfold_state::tree::computed_folders;
+use pinfold_state::upper_pins::UpperScope;
+use pinfold_state::{Command, Pin};
+use std::collections::HashSet;
+use std::time::Instant;
+
+/// The computed blocks that must not be stored.
+#[derive(Default)]
+pub(crate) struct WithheldBlocks(HashSet<Hash>);
+
+impl WithheldBlocks {
+    pub(crate) fn contains(&self, cid: &Cid) -> bool {
+        self.0.contains(cid.hash())
+    }
+
+    pub(crate) fn extend(&mut self, cids: &[Cid]) {
+        self.0.extend(cids.iter().map(Cid::hash));
+    }
+
+    /// Takes the blocks from the inside out. A folder around a withheld one is withheld too, since it would look harmless alone.
+    fn admits(&mut self, block: &Block) -> bool {
+        let links = || links_of(&block.cid, &block.data).unwrap_or_default();
+        if !self.0.is_empty() && links().iter().any(|link| self.contains(link)) {
+            self.extend(&[block.cid]);
+        }
+        !self.contains(&block.cid)
+    }
+}
+
+impl Files {
+    /// Of the blocks of folders with private files, those that a plain pin or a request is waiting for. If the state knows a
+    /// CID, its pins were checked when they were made.
+    #[boxed]
+    pub(crate) async fn awaited_by_unchecked_pins(&self, private: &[Cid]) -> Result<Vec<Cid>> {
+        let mut pinned = Vec::new();
+        for cid in private {
+            if self.has_plain_claim(cid)? && computed_folders::with_cid(&self.tree, cid)?.is_empty() {
+                pinned.push(*cid);
+            }
+        }
+        let awaited = self.missing_blocks(pinned).await?;
+        for cid in &awaited {
+            log::warn!(
+                target: "cluster",
+                "the block of a restricted folder is not stored, since the pin of {cid} has been waiting for it and would open \
+                 that folder: unpin that CID"
+            );
+        }
+        Ok(awaited)
+    }
+
+    /// Whether a block has an open claim other than an upper pin.
+    fn has_plain_claim(&self, cid: &Cid) -> Result<bool> {
+        for form in forms_of(cid).chain([Cid::new_v1(RAW, *cid.hash())]) {
+            let Some(pin) = self.service.local.find(&form)? else { continue };
+            if (Pin { only_requested: !pin.has_own_pin(), ..pin }).has_open_claim_in(&self.tree)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn missing_blocks(&self, mut cids: Vec<Cid>) -> Result<Vec<Cid>> {
+        if cids.is_empty() {
+            return Ok(cids);
+        }
+        let mut is_here = self.service.placement.are_stored(cids.clone()).await?.into_iter();
+        cids.retain(|_| is_here.next() != Some(true));
+        Ok(self.on_no_known_board(cids).await.0)
+    }
+
+    /// Stores the computed blocks of folders. An upper pin that has been waiting for one of them has to become pending first.
+    #[boxed]
+    pub(crate) async fn store_folder_blocks(
+        &self,
+        mut blocks: Vec<Block>,
+        withheld: &mut WithheldBlocks,
+    ) -> Result<()> {
+        let mut waiting = self.waiting_upper_pins(&blocks).await?;
+        let began = Instant::now();
+        if !waiting.is_empty() && !self.commit_for_reader(Command::UpperPin(deferral(&waiting))).await {
+            withheld.extend(&std::mem::take(&mut waiting));
+        }
+        blocks.retain(|block| withheld.admits(block));
+        if blocks.is_empty() {
+            return Ok(());
+        }
+        let stored = self.service.local.ipfs().put_blocks(blocks).await;
+        // The leader may have given up waiting for the blocks, and have settled these pins as open.
+        for cid in waiting.into_iter().filter(|_| began.elapsed() > GRACE / 2) {
+            log::warn!(target: "cluster", "the upper pin of {cid} is hidden, since its first block took too long to store");
+            self.narrow_scope(cid, UpperScope::Hidden).await?;
+        }
+        stored
+    }
+
+    async fn waiting_upper_pins(&self, blocks: &[Block]) -> Result<Vec<Cid>> {
+        let mut pinned = Vec::new();
+        for form in blocks.iter().flat_map(|block| forms_of(&block.cid)) {
+            pinned.extend(self.service.local.find(&form)?.filter(shows_anything).map(|pin| pin.cid));
+        }
+        if pinned.is_empty() || !self.has_pending_scopes() || !self.withholds_anything().await? {
+            return Ok(Vec::new());
+        }
+        self.missing_blocks(pinned).await
+    }
+}
