@@ -112,7 +112,7 @@ impl Files {
 
     /// Like [`Files::content`] for many nodes, whose blocks are stored together.
     pub fn folder_cids(&self) -> FolderCids {
-        let (blocks, private, is_private, last, withheld, restricted) = Default::default();
+        let (blocks, private, is_private, last, withheld, computed, notes_common) = Default::default();
         FolderCids {
             files: self.clone(),
             blocks,
@@ -120,7 +120,8 @@ impl Files {
             is_private,
             last,
             withheld,
-            restricted,
+            computed,
+            notes_common,
             can_note: true,
         }
     }
@@ -147,7 +148,9 @@ impl Files {
             }
             sink.is_private = has_private_files;
             let done = finish_folder(entries, node, sink).await?;
-            sink.restricted.extend(has_private_files.then_some((node.id, done.cid)));
+            // A note of the top folder says that it has restricted ones in it.
+            let may_become_private = sink.notes_common && node.id != ROOT && node.size > 0;
+            sink.computed.extend((has_private_files || may_become_private).then_some((node.id, done.cid)));
             Ok(done)
         })
     }
@@ -230,8 +233,10 @@ pub struct FolderCids {
     is_private: bool,
     last: Option<Block>,
     withheld: WithheldBlocks,
-    /// The folders with private files whose CIDs are yet to be noted.
-    restricted: Vec<(EntryId, Cid)>,
+    /// The folders whose CIDs are yet to be noted.
+    computed: Vec<(EntryId, Cid)>,
+    /// Whether those include common folders.
+    notes_common: bool,
     /// False after a failed commit, so that the reader waits only once.
     can_note: bool,
 }
@@ -241,7 +246,9 @@ impl FolderCids {
     pub async fn content(&mut self, node: &Node) -> Result<ImportedDag> {
         let files = self.files.clone();
         let path = if node.is_folder() { files.tree.path_to(node.id)? } else { None };
-        let is_restricted = match path.filter(|path| [ROOT, REMOVED].contains(&path.area())) {
+        let path = path.filter(|path| [ROOT, REMOVED].contains(&path.area()));
+        self.notes_common = path.is_some() && files.notes_common_folders()?;
+        let is_restricted = match path {
             Some(path) => !is_common(files.tree.access(&path)?.as_ref()),
             None => false,
         };
@@ -251,12 +258,17 @@ impl FolderCids {
     /// Call this before the CIDs are handed out.
     #[boxed]
     pub async fn flush(&mut self) -> Result<()> {
-        let private = std::mem::take(&mut self.private);
-        self.withheld.extend(&self.files.awaited_by_unchecked_pins(&private).await?);
-        let mut restricted = std::mem::take(&mut self.restricted);
-        // The next read would take the pins of a noted CID for checked.
-        restricted.retain(|(_, cid)| !self.withheld.contains(cid));
-        self.can_note = self.can_note && self.files.note_computed(restricted).await?;
+        let (mut computed, mut private) =
+            (std::mem::take(&mut self.computed), std::mem::take(&mut self.private));
+        // The pins of a CID that is noted were checked when they were made.
+        for (id, cid) in &computed {
+            if self.files.is_noted(*id, cid)? {
+                private.retain(|unchecked| unchecked != cid);
+            }
+        }
+        self.withheld.extend(&self.files.awaited_by_plain_pins(&private).await?);
+        computed.retain(|(_, cid)| !self.withheld.contains(cid));
+        self.can_note = self.can_note && self.files.note_computed(computed).await?;
         self.files.store_folder_blocks(std::mem::take(&mut self.blocks), &mut self.withheld).await
     }
 }
@@ -264,7 +276,7 @@ impl FolderCids {
 #[async_trait]
 impl BlockSink for FolderCids {
     async fn put(&mut self, block: Block) -> Result<()> {
-        // A folder's first block comes last, and has to stay here until that folder is among the `restricted`.
+        // A folder's first block comes last, and has to stay here until that folder can be noted.
         if self.blocks.len() >= BLOCKS_PER_WRITE {
             self.flush().await?;
         }

@@ -2,19 +2,23 @@
 //! a read computes it again, and must not complete the pin unchecked. See decision 61.
 
 use super::pending_scopes::{deferral, shows_anything};
-use super::search_schedule::GRACE;
 use crate::rights::access::forms_of;
 use crate::Files;
 use cid::{Cid, Hash};
-use pinfold_base::error::Result;
-use pinfold_base::runtime::boxed;
+use futures::channel::oneshot;
+use futures::future::{select, Either};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::{hash::RAW, links_of};
 use pinfold_ipfs::Block;
-use pinfold_state::tree::computed_folders;
 use pinfold_state::upper_pins::UpperScope;
 use pinfold_state::{Command, Pin};
 use std::collections::HashSet;
-use std::time::Instant;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+/// Long enough for a hard disk to spin up, and shorter than the leader [waits](super::search_schedule) for a first block.
+const STORE_PATIENCE: Duration = Duration::from_secs(20);
 
 /// The computed blocks that must not be stored.
 #[derive(Default)]
@@ -40,13 +44,12 @@ impl WithheldBlocks {
 }
 
 impl Files {
-    /// Of the blocks of folders with private files, those that a plain pin or a request is waiting for. If the state knows a
-    /// CID, its pins were checked when they were made.
+    /// Of the blocks of folders with private files, those that a plain pin or a request is waiting for.
     #[boxed]
-    pub(crate) async fn awaited_by_unchecked_pins(&self, private: &[Cid]) -> Result<Vec<Cid>> {
+    pub(crate) async fn awaited_by_plain_pins(&self, private: &[Cid]) -> Result<Vec<Cid>> {
         let mut pinned = Vec::new();
         for cid in private {
-            if self.has_plain_claim(cid)? && computed_folders::with_cid(&self.tree, cid)?.is_empty() {
+            if self.has_plain_claim(cid)? {
                 pinned.push(*cid);
             }
         }
@@ -72,7 +75,8 @@ impl Files {
         Ok(false)
     }
 
-    async fn missing_blocks(&self, mut cids: Vec<Cid>) -> Result<Vec<Cid>> {
+    /// Those of these blocks that no board has confirmed. The other boards are asked only if this one lacks any.
+    pub(crate) async fn missing_blocks(&self, mut cids: Vec<Cid>) -> Result<Vec<Cid>> {
         if cids.is_empty() {
             return Ok(cids);
         }
@@ -89,7 +93,7 @@ impl Files {
         withheld: &mut WithheldBlocks,
     ) -> Result<()> {
         let mut waiting = self.waiting_upper_pins(&blocks).await?;
-        let began = Instant::now();
+        let deadline = Instant::now() + STORE_PATIENCE;
         if !waiting.is_empty() && !self.commit_for_reader(Command::UpperPin(deferral(&waiting))).await {
             withheld.extend(&std::mem::take(&mut waiting));
         }
@@ -97,13 +101,32 @@ impl Files {
         if blocks.is_empty() {
             return Ok(());
         }
-        let stored = self.service.local.ipfs().put_blocks(blocks).await;
-        // The leader may have given up waiting for the blocks, and have settled these pins as open.
-        for cid in waiting.into_iter().filter(|_| began.elapsed() > GRACE / 2) {
-            log::warn!(target: "cluster", "the upper pin of {cid} is hidden, since its first block took too long to store");
-            self.narrow_scope(cid, UpperScope::Hidden).await?;
+        if waiting.is_empty() {
+            return self.service.local.ipfs().put_blocks(blocks).await;
         }
-        stored
+        // The write goes on if the reader hangs up, so the watch over it has to as well.
+        let (files, (sender, receiver)) = (self.clone(), oneshot::channel());
+        runtime::spawn(async move { _ = sender.send(files.store_awaited(blocks, waiting, deadline).await) })
+            .detach();
+        receiver.await.map_err(|_| Error::internal("the blocks of a folder were not stored"))?
+    }
+
+    /// Past the deadline, the leader may settle the pins `waiting` without their blocks, and would find nothing to withhold.
+    async fn store_awaited(&self, blocks: Vec<Block>, waiting: Vec<Cid>, deadline: Instant) -> Result<()> {
+        let storing = self.service.local.ipfs().put_blocks(blocks);
+        let patience = pin!(runtime::sleep(deadline.saturating_duration_since(Instant::now())));
+        let storing = match select(storing, patience).await {
+            Either::Left((stored, _)) => return stored,
+            Either::Right(((), storing)) => storing,
+        };
+        for cid in waiting {
+            log::warn!(
+                target: "cluster",
+                "the upper pin of {cid} will not count as public for `--all`, since its first block takes too long to store"
+            );
+            self.narrow_scope(cid, UpperScope::Unshared).await?;
+        }
+        storing.await
     }
 
     async fn waiting_upper_pins(&self, blocks: &[Block]) -> Result<Vec<Cid>> {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// The wait of a pin without a whole copy. The board that has made it pending may be about to store its first block.
-pub(super) const GRACE: Duration = Duration::from_secs(30);
+const GRACE: Duration = Duration::from_secs(30);
 /// A search that keeps failing must not delay the others.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(900));
 /// A pin that is overdue by this much has probably been unpinned.

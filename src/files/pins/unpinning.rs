@@ -162,7 +162,11 @@ impl Files {
             Err(error) if error.kind() == Kind::NotFound => {
                 self.service.local.catch_up().await.map(|()| None)
             }
-            ended => ended.inspect(|pin| self.note_unpinned(pin)).map(Some),
+            ended => {
+                let pin = ended?;
+                self.note_unpinned(&pin).await;
+                Ok(Some(pin))
+            }
         }
     }
 

@@ -62,10 +62,13 @@ impl Files {
         supplied.fingerprints.contains(supplied.hasher.hash_one((self.principal.actor(), root)))
     }
 
-    pub(crate) fn note_unpinned(&self, pin: &Pin) {
+    /// A pin whose first block has never come has shown nothing.
+    #[boxed]
+    pub(crate) async fn note_unpinned(&self, pin: &Pin) {
         if pin.has_open_claim_in(&self.tree) == Ok(true)
             && pin.mode == PinMode::Recursive
             && self.principal.viewer != Viewer::Board
+            && self.missing_blocks(vec![pin.cid]).await.is_ok_and(|missing| missing.is_empty())
         {
             let SuppliedContent { hasher, fingerprints } = &mut *self.service.supplied.lock();
             fingerprints.insert(hasher.hash_one((self.principal.actor(), pin.cid)), REMEMBERED);

@@ -1,4 +1,4 @@
-//! Notes and checks [the computed CIDs of restricted folders](computed_folders).
+//! Notes and checks [the computed CIDs of folders](computed_folders).
 
 use crate::Files;
 use cid::Cid;
@@ -6,7 +6,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::{hash::DAG_PB, may_link};
 use pinfold_state::tree::computed_folders::{self, FolderView};
-use pinfold_state::tree::{EntryId, Lookup as _, Op, StoredCid, TreeChange, Viewer, ROOT};
+use pinfold_state::tree::{is_common, EntryId, Lookup as _, Op, StoredCid, TreeChange, Viewer, ROOT};
 use pinfold_state::{version, Command};
 use std::time::Duration;
 
@@ -22,14 +22,25 @@ impl Files {
             && runtime::timeout(READER_TIMEOUT, "the other boards", consensus.propose(command)).await.is_ok()
     }
 
+    /// Once there are users, any folder may be restricted, and its CID must be known from that commit on.
+    pub(crate) fn notes_common_folders(&self) -> Result<bool> {
+        let local = &self.service.local;
+        Ok(local.cluster_version() >= version::PINS_OF_PRIVATE_FOLDERS
+            && !local.accounts().roster()?.users.is_empty())
+    }
+
+    /// Whether a folder had this CID when it was last read; for the top folder, by the viewer.
+    pub(crate) fn is_noted(&self, folder: EntryId, cid: &Cid) -> Result<bool> {
+        computed_folders::is_noted(&self.tree, self.view_of(folder), cid)
+    }
+
     /// Returns false if the cluster takes no changes at the moment.
     #[boxed]
     pub(crate) async fn note_computed(&self, folders: Vec<(EntryId, Cid)>) -> Result<bool> {
         let mut ops = Vec::new();
         for (id, cid) in folders {
-            let view = self.view_of(id);
-            let is_new = !computed_folders::is_noted(&self.tree, view, &cid)?;
-            ops.extend(is_new.then_some(Op::NoteComputed(view, StoredCid(cid))));
+            let is_new = !self.is_noted(id, &cid)?;
+            ops.extend(is_new.then_some(Op::NoteComputed(self.view_of(id), StoredCid(cid))));
         }
         let local = &self.service.local;
         Ok(ops.is_empty()
@@ -43,16 +54,19 @@ impl Files {
         FolderView { folder, reader: if is_filtered { self.principal.actor() } else { 0 } }
     }
 
-    /// Whether a CID was computed for a folder that the viewer may not read, and for none that they may.
+    /// Whether a CID was computed for a folder that the viewer may not read, and for no restricted one that they may. A
+    /// common folder may have lost its files to the private one since.
     pub(crate) fn is_private_folder(&self, cid: &Cid) -> Result<bool> {
         let mut is_known = false;
         for view in computed_folders::with_cid(&self.tree, cid)? {
             let Some(path) = self.tree.path_to(view.folder)? else { continue };
             // The top folder is noted only with restricted ones in it, whose rights may have changed since.
-            if view.folder != ROOT && self.principal.sees(self.tree.access(&path)?.as_ref()) {
+            let access = self.tree.access(&path)?;
+            if view.folder == ROOT || !self.principal.sees(access.as_ref()) {
+                is_known = true;
+            } else if !is_common(access.as_ref()) {
                 return Ok(false);
             }
-            is_known = true;
         }
         Ok(is_known)
     }
@@ -60,11 +74,6 @@ impl Files {
     pub(super) fn any_private_folder(&self, links: &[Cid]) -> Result<bool> {
         let mut folders = links.iter().filter(|cid| may_link(cid));
         folders.try_fold(false, |is_private, cid| Ok(is_private || self.is_private_folder(cid)?))
-    }
-
-    /// Whether the top folder had this CID when the viewer last read it.
-    pub(super) fn is_own_top_folder(&self, cid: &Cid) -> Result<bool> {
-        computed_folders::is_noted(&self.tree, self.view_of(ROOT), cid)
     }
 
     /// The CID under which a private folder has links, if this one names its block with another codec.

@@ -285,7 +285,7 @@ impl Files {
             walk.descend(unknown).await?;
         }
         // The sample says nothing of the subfolders that were collected.
-        if walk.missed.is_some() && has_private_folder && !self.is_own_top_folder(&root)? {
+        if walk.missed.is_some() && has_private_folder && !self.is_noted(ROOT, &root)? {
             return self.search_linked(root, true).await.map(drop);
         }
         if suspects.len() < others {

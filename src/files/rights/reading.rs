@@ -8,7 +8,7 @@ use parking_lot::MutexGuard;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::hash::inline_content;
-use pinfold_ipfs::unixfs::{may_link, BlockGetter};
+use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
 use pinfold_state::tree::{
@@ -82,12 +82,8 @@ impl Files {
         let blocks = self.ipfs_for(&[]).await?.block_reader(true)?;
         self.check_contents(cids).await?;
         for cid in cids.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
-            let may_list_private_names = self.principal.viewer != Viewer::Board
-                && match self.deciding_record(&cid)? {
-                    Some(pin) if may_link(&cid) => pin.is_first_block_only(),
-                    _ => self.is_private_folder(&cid)?,
-                };
-            if may_list_private_names {
+            let is_private = self.principal.viewer != Viewer::Board && self.is_private_folder(&cid)?;
+            if is_private && self.deciding_record(&cid)?.is_none() {
                 self.check_unpinned_folder(cid).await?;
             }
         }

@@ -60,7 +60,8 @@ impl PinService {
             target => self.updated_mark(&record, target.as_ref())?.filter(|is_public| is_shown || !is_public),
         };
         // The target has no pin that would show this mark.
-        let inherits_mark = target.is_none() && tree.was_private_folder(&cid)?;
+        let inherits_mark = target.is_none() && tree.was_private_folder(&cid)?
+            || pinfold_state::tree::computed_folders::passes_on_mark(&tree, &cid, target.as_ref())?;
         let mark = if inherits_mark { Some(false) } else { mark };
         let is_successor = |target: Pin| {
             let is_only_upper = record.upper_pin().is_some()

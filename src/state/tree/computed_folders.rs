@@ -1,14 +1,13 @@
-//! The CID that was last computed for each restricted folder. See decision 61.
+//! The CID that was last computed for each restricted folder and, in a cluster with users, for each common one. See decision 61.
 //!
-//! A collection deletes the blocks of such a folder, and the next read stores them again. In between, only these rows tell
+//! A collection deletes the blocks of a folder, and the next read stores them again. In between, only these rows tell
 //! that a claim on that CID would open private files.
 
 use super::apply::TreeEditor;
+use super::content::has_common_user;
 use super::publicity::is_private_in;
 use super::{rows, EntryId, Lookup, REMOVED, ROOT};
-use crate::transaction::Transaction;
-use crate::upper_pins::UpperScope;
-use crate::{version, Command, Pin};
+use crate::{Command, Pin};
 use cid::Cid;
 use pinfold_base::error::Result;
 use serde::{Deserialize, Serialize};
@@ -46,20 +45,20 @@ pub fn with_cid(state: &impl Lookup, cid: &Cid) -> Result<Vec<FolderView>> {
 
 /// Whether a new pin or request gets a private mark, because only restricted folders are known to have its CID. Their files
 /// are not users of that pin, so nothing else would keep `--all` from sharing them.
-pub(super) fn passes_on_mark(txn: &mut Transaction, cid: &Cid) -> Result<bool> {
-    let is_hidden = |old: Pin| old.upper_pin() == Some(UpperScope::Hidden) && old.requests.is_empty();
-    let views = with_cid(&*txn, cid)?;
-    if views.is_empty()
-        || !txn.speaks(version::PINS_OF_PRIVATE_FOLDERS)?
-        || !txn.pin(cid)?.is_none_or(is_hidden)
-    {
+///
+/// `old` is the record so far. This runs while the log is applied, so its results must not change within a cluster version.
+pub fn passes_on_mark(state: &impl Lookup, cid: &Cid, old: Option<&Pin>) -> Result<bool> {
+    let has_own_claim =
+        |old: &Pin| !old.requests.is_empty() || !old.only_requested && !old.is_unshared_upper_pin();
+    let views = with_cid(state, cid)?;
+    if views.is_empty() || old.is_some_and(has_own_claim) || has_common_user(state, cid, &[ROOT])? {
         return Ok(false);
     }
     let mut is_private = false;
     for view in views {
-        let Some(path) = txn.path_to(view.folder)? else { continue };
+        let Some(path) = state.path_to(view.folder)? else { continue };
         // The top folder is noted only with restricted ones in it.
-        if view.folder == ROOT || is_private_in(&[ROOT, REMOVED], &path, &*txn)? {
+        if view.folder == ROOT || is_private_in(&[ROOT, REMOVED], &path, state)? {
             is_private = true;
         } else if path.area() == ROOT {
             return Ok(false);

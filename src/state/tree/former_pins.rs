@@ -66,7 +66,10 @@ pub(crate) fn inherited_mark(txn: &mut Transaction, cid: &Cid, claim: NewClaim) 
         || txn.speaks(version::REPINNED_MARKS)?
             && has_private_folder(&*txn, cid, rest.as_ref(), claim)?
             && txn.pin(cid)?.is_none()
-        || claim == NewClaim::Pin && super::computed_folders::passes_on_mark(txn, cid)?;
+        || claim == NewClaim::Pin && txn.speaks(version::PINS_OF_PRIVATE_FOLDERS)? && {
+            let old = txn.pin(cid)?;
+            super::computed_folders::passes_on_mark(&*txn, cid, old.as_ref())?
+        };
     Ok(is_inherited.then_some(false))
 }
 

@@ -1,12 +1,15 @@
 //! A read that computes a folder's block does not complete a pin that nobody could check.
 
 use super::computed_folders::pins;
-use super::pending_scopes::{record, scope};
+use super::pending_scopes::{record, restrict_unnoted, scope};
 use super::upper_pins::{add_admins, cid_at, reads};
 use crate::support::cluster::Peer;
 use crate::support::files::becomes;
+use crate::support::http::send;
 use crate::support::logins::{opened, Login};
 use crate::support::slow_disk::SleepingDisk;
+use std::io::Write as _;
+use std::net::TcpStream;
 
 fn has_block(board: &Peer, cid: &str) -> bool {
     Login::default().status(board.proxy(), &format!("POST /api/v0/block/stat?offline=true&arg={cid}")) == 200
@@ -14,7 +17,7 @@ fn has_block(board: &Peer, cid: &str) -> bool {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_cid_from_before_a_restriction_opens_nothing() {
+fn a_pin_of_a_cid_that_the_state_does_not_know_opens_nothing() {
     let lower = opened();
     let board = &lower.peers[0];
     let [_, tim] = add_admins(board);
@@ -23,7 +26,8 @@ fn a_cid_from_before_a_restriction_opens_nothing() {
         board.put(&format!("{folder}/file"), folder);
         cid_at(board, folder)
     });
-    board.runs("access Ann --owner ann; ipfs gc");
+    restrict_unnoted(board, "Ann/tax/file");
+    board.runs("ipfs gc");
     assert_eq!([&tax, &common].map(|cid| pins(&tim, board, cid)), [200; 2]);
     for _ in 0..2 {
         let top = cid_at(board, "");
@@ -34,9 +38,14 @@ fn a_cid_from_before_a_restriction_opens_nothing() {
     }
     assert!(board.log().contains(&format!("the pin of {tax} has been waiting")));
 
-    board.does(&["pin", "rm", &tax]);
+    let stat = send(board.proxy(), "POST", "/api/v0/files/stat?arg=/Ann/tax&with-local=true", &[], None);
+    let stat = String::from_utf8(stat.expect("an answer").body).expect("text");
+    assert!(stat.contains("WithLocality") && !stat.contains(r#""Local":true"#), "{stat}");
+
+    assert_eq!(tim.ask(board, &format!("DELETE /pins/{tax}"), "").0, 200);
     assert_eq!(cid_at(board, "Ann/tax"), tax);
     assert!(has_block(board, &tax) && !reads(&tim, board, &format!("{tax}/file")));
+    assert_eq!(pins(&tim, board, &tax), 403);
 }
 
 #[test]
@@ -60,7 +69,7 @@ fn an_earlier_version_opens_nothing_when_it_returns_but_the_owners_pin_of_the_la
 
 #[test]
 #[ignore = "slow: long waits"]
-fn an_upper_pin_is_hidden_if_the_leader_has_given_up_on_its_block() {
+fn an_upper_pin_is_unshared_if_both_the_reader_and_the_leader_give_up_on_its_block() {
     let mut lower = opened();
     let Some(disk) = SleepingDisk::new(lower.folder.path()) else { return };
     let board = &mut lower.peers[0];
@@ -74,12 +83,12 @@ fn an_upper_pin_is_hidden_if_the_leader_has_given_up_on_its_block() {
     record(&Login::default(), board, &cid);
     assert_eq!(scope(board, &cid), "open");
     disk.sleep();
-    std::thread::scope(|threads| {
-        threads.spawn(|| cid_at(board, "folder"));
-        for wanted in ["hidden", "open"] {
-            becomes(wanted.to_owned(), || scope(board, &cid));
-        }
-        disk.wake();
-    });
-    assert_eq!(scope(board, &cid), "hidden");
+    let mut reader = TcpStream::connect(board.proxy()).expect("a connection");
+    let request = "POST /api/v0/files/stat?arg=/folder HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n";
+    reader.write_all(request.as_bytes()).expect("sent");
+    becomes("hidden".to_owned(), || scope(board, &cid));
+    drop(reader);
+    becomes(true, || scope(board, &cid) != "hidden");
+    disk.wake();
+    assert_eq!(scope(board, &cid), "unshared");
 }

@@ -257,19 +257,41 @@ fn a_pin_of_a_private_folder_is_published_only_by_a_mark() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn a_direct_pin_keeps_the_names_in_a_private_folder_out_of_other_admins_backups() {
+fn a_cid_from_before_a_restriction_cannot_be_pinned_while_its_board_is_off() {
+    let mut lower = Cluster::with(3, |_, config| open_to_users(config));
+    let last = &lower.peers[2];
+    let [_, tim] = add_admins(last);
+    let cids = ["restricted", "moved"].map(|folder| {
+        last.does(&["mkdir", folder]);
+        last.put(&format!("{folder}/file"), folder);
+        cid_at(last, folder)
+    });
+    last.runs("access restricted --owner ann; mv moved Ann");
+    lower.peers[2].stop();
+    lower.peers[0].runs("mkdir later");
+    assert_eq!(cids.map(|cid| pins(&tim, &lower.peers[0], &cid)), [403; 2]);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_update_carries_no_public_mark_into_a_restricted_folder_and_a_private_copy_withholds_nothing() {
     let lower = opened();
     let board = &lower.peers[0];
-    let [ann, tim] = add_admins(board);
-    board.put("Ann/file", "private");
-    let cid = cid_at(board, "Ann");
-    assert_eq!(pins(&ann, board, &format!("{cid}?mode=direct")), 200);
-    for later in ["one", "two"] {
-        let saves = |login: &Login| login.ask(board, "POST /backup/blocks", &format!("[\"{cid}\"]")).0;
-        assert_eq!((saves(&ann), saves(&tim)), (200, 403), "{later}");
-        board.put(&format!("Ann/{later}"), later);
-        cid_at(board, "Ann");
-    }
+    add_admins(board);
+    let mark =
+        |cid: &str| board.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"].clone();
+    board.does(&["mkdir", "site"]);
+    board.put("site/page", "for all");
+    board.runs("cp site Ann/site");
+    cid_at(board, "Ann");
+    let first = cid_at(board, "site");
+    board.does(&["pin", "add", "--wait", &first]);
+    assert!(mark(&first).is_null());
+    board.runs(&format!("public {first}; access site --owner ann"));
+    board.put("site/draft", "private");
+    let second = cid_at(board, "site");
+    board.does(&["pin", "update", &first, &second]);
+    assert_eq!(mark(&second), "false");
 }
 
 #[test]

@@ -7,8 +7,6 @@ use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, opened, Login};
 use crate::support::public::{confine, Stranger};
 
-/// Comes after the CID of `Ann` was computed, so that the state does not know that CID as private.
-const RESTRICT: &str = "access Ann --owner ann";
 const JOB: &str = "tree-upper-pins";
 
 pub(super) fn scope(board: &Peer, cid: &str) -> String {
@@ -22,6 +20,13 @@ pub(super) fn scope(board: &Peer, cid: &str) -> String {
 pub(super) fn record(login: &Login, board: &Peer, cid: &str) {
     let upper_peer = login.clone().with("X-Pinfold-Composite", "1");
     assert_eq!(upper_peer.status(board.proxy(), &format!("POST /api/v0/pin/add?arg={cid}")), 200);
+}
+
+/// Restricts `Ann` after a change of its `file` was read and undone, so that the state does not know the present CIDs.
+pub(super) fn restrict_unnoted(board: &Peer, file: &str) {
+    board.runs(&format!("mv {file} {file}.old"));
+    cid_at(board, "Ann");
+    board.runs(&format!("mv {file}.old {file}; access Ann --owner ann"));
 }
 
 fn is_listed(login: &Login, board: &Peer, cid: &str) -> bool {
@@ -42,7 +47,8 @@ fn with_board_off() -> (Cluster, Stranger, Login, [String; 3]) {
         lower.peers[0].wait_status(&last.put(&format!("{folder}/file"), folder), "pinned", 3);
         cid_at(last, folder)
     });
-    last.runs(&format!("rm old; {RESTRICT}"));
+    last.runs("rm old");
+    restrict_unnoted(last, "Ann/file");
     lower.peers[2].stop();
     let stranger = Stranger::at(&lower.peers[0].go_public("--all"));
     (lower, stranger, tim, folders)
@@ -164,7 +170,8 @@ fn a_folder_whose_block_was_collected_is_judged_when_that_is_computed_again() {
         board.put(&format!("{path}/file"), path);
         cid_at(board, path)
     });
-    board.runs(&format!("{RESTRICT}; ipfs gc"));
+    restrict_unnoted(board, "Ann/file");
+    board.runs("ipfs gc");
     for (path, cid) in ["Ann", "common"].into_iter().zip(&folders) {
         record(&Login::default(), board, cid);
         assert_eq!(scope(board, cid), "open");
@@ -260,7 +267,8 @@ fn a_folder_that_an_upper_pin_waits_for_has_a_cid_without_a_majority() {
     board.runs("mkdir Ann/tax; access Ann --everyone");
     board.put("Ann/tax/file", "private");
     let (cid, parent) = (cid_at(board, "Ann/tax"), cid_at(board, "Ann"));
-    board.runs(&format!("{RESTRICT}; ipfs gc"));
+    restrict_unnoted(board, "Ann/tax/file");
+    board.runs("ipfs gc");
     record(&Login::default(), board, &cid);
     lower.peers[1].stop();
     let board = &lower.peers[0];

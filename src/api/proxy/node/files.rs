@@ -94,7 +94,12 @@ pub(super) async fn stat(node: &Node, files: &Files, call: &NodeCall) -> Result<
     let decoded = if cid.codec() == DAG_PB { PbNode::decode(&block)? } else { PbNode::default() };
     let (count, whole) = (decoded.links.len(), decoded.cumulative_size(&block));
     let locality = match call.flag("with-local", false) {
-        true => Some(Locality::find(&*node.embedded()?.reader(true), decoded.links, whole).await?),
+        true => {
+            let stored = node.embedded()?.reader(true);
+            let below = Locality::find(&*stored, decoded.links, whole).await?;
+            // A block that was built here may have been withheld from the store.
+            Some(Locality { local: below.local && stored.get(&cid).await.is_ok(), ..below })
+        }
         false => None,
     };
     let (mode, mtime) = (entry.attributes.mode, entry.attributes.mtime);

@@ -36,7 +36,7 @@ fn a_new_pin_gets_a_private_mark_if_only_restricted_folders_have_its_cid() {
             world.apply([Op::NoteComputed(FolderView { folder: id, reader: 0 }, StoredCid(cid(content)))]);
         }
         let mut upper = pin("above");
-        upper.make_upper_pin(UpperScope::Hidden);
+        upper.make_upper_pin(UpperScope::Unshared);
         let mut older = pin("older");
         older.set_mark(Some(true));
         world.pin(PinChange::Claim(vec![upper, older]));
