@@ -11,6 +11,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_ipfs::unixfs::{hash::RAW, links_of};
 use pinfold_ipfs::Block;
+use pinfold_state::tree::LINKED;
 use pinfold_state::upper_pins::UpperScope;
 use pinfold_state::{Command, Pin};
 use std::collections::HashSet;
@@ -44,7 +45,7 @@ impl WithheldBlocks {
 }
 
 impl Files {
-    /// Of the blocks of folders with private files, those that a plain pin or a request is waiting for.
+    /// Of the blocks of folders with private files, those that a plain pin, a request or a share link is waiting for.
     #[boxed]
     pub(crate) async fn awaited_by_plain_pins(&self, private: &[Cid]) -> Result<Vec<Cid>> {
         let mut pinned = Vec::new();
@@ -58,17 +59,19 @@ impl Files {
             log::warn!(
                 target: "cluster",
                 "the block of a restricted folder is not stored, since the pin of {cid} has been waiting for it and would open \
-                 that folder: unpin that CID"
+                 that folder: unpin that CID, and end any share link to it"
             );
         }
         Ok(awaited)
     }
 
-    /// Whether a block has an open claim other than an upper pin.
+    /// Whether a block has a share link, or an open claim other than an upper pin.
     fn has_plain_claim(&self, cid: &Cid) -> Result<bool> {
         for form in forms_of(cid).chain([Cid::new_v1(RAW, *cid.hash())]) {
             let Some(pin) = self.service.local.find(&form)? else { continue };
-            if (Pin { only_requested: !pin.has_own_pin(), ..pin }).has_open_claim_in(&self.tree)? {
+            if (Pin { only_requested: !pin.has_own_pin(), ..pin }).has_open_claim_in(&self.tree)?
+                || self.tree.any_user(&form, |path| Ok(path.area() == LINKED))?
+            {
                 return Ok(true);
             }
         }

@@ -68,7 +68,8 @@ impl Files {
         if pin.has_open_claim_in(&self.tree) == Ok(true)
             && pin.mode == PinMode::Recursive
             && self.principal.viewer != Viewer::Board
-            && self.missing_blocks(vec![pin.cid]).await.is_ok_and(|missing| missing.is_empty())
+            && (self.guards_links().await == Ok(false)
+                || self.missing_blocks(vec![pin.cid]).await == Ok(Vec::new()))
         {
             let SuppliedContent { hasher, fingerprints } = &mut *self.service.supplied.lock();
             fingerprints.insert(hasher.hash_one((self.principal.actor(), pin.cid)), REMEMBERED);

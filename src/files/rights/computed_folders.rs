@@ -4,10 +4,11 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, boxed};
-use pinfold_ipfs::unixfs::{hash::DAG_PB, may_link};
+use pinfold_ipfs::unixfs::hash::DAG_PB;
 use pinfold_state::tree::computed_folders::{self, FolderView};
 use pinfold_state::tree::{is_common, EntryId, Lookup as _, Op, StoredCid, TreeChange, Viewer, ROOT};
 use pinfold_state::{version, Command};
+use std::collections::HashSet;
 use std::time::Duration;
 
 /// How long the reader of a folder waits for a commit.
@@ -71,9 +72,10 @@ impl Files {
         Ok(is_known)
     }
 
-    pub(super) fn any_private_folder(&self, links: &[Cid]) -> Result<bool> {
-        let mut folders = links.iter().filter(|cid| may_link(cid));
-        folders.try_fold(false, |is_private, cid| Ok(is_private || self.is_private_folder(cid)?))
+    pub(super) async fn any_private_folder(&self, cids: HashSet<Cid>) -> Result<bool> {
+        let files = self.clone();
+        let judge = move |is_private, cid| Ok(is_private || files.is_private_folder(&cid)?);
+        runtime::unblock(move || cids.into_iter().try_fold(false, judge)).await
     }
 
     /// The CID under which a private folder has links, if this one names its block with another codec.

@@ -159,15 +159,15 @@ impl Files {
         let mut links = stored_links(vec![root]);
         let blocks = self.stored_blocks(&links, asks_boards).await?;
         let (mut walk, mut suspects) = (EntryWalk::new(&*blocks), Suspects::new());
-        let mut has_private_folder = false;
+        // These matter only if a block is missing, and many folders can have one CID, so they are judged as late as possible.
+        let (mut folders, mut has_private_folder) = (HashSet::new(), false);
         loop {
             let files = self.clone();
-            let (found, is_private, unknown) = runtime::unblock(move || {
-                let (found, unknown) = files.sort_links(links)?;
-                Ok::<_, Error>((found, files.any_private_folder(&unknown)?, unknown))
-            })
-            .await?;
-            has_private_folder |= is_private;
+            let (found, unknown) = runtime::unblock(move || files.sort_links(links)).await?;
+            folders.extend(unknown.iter().copied().filter(may_link));
+            if folders.len() >= MAX_SUSPECTS {
+                has_private_folder |= self.any_private_folder(std::mem::take(&mut folders)).await?;
+            }
             suspects.extend(found);
             if suspects.len() >= MAX_SUSPECTS {
                 self.check_suspects(std::mem::take(&mut suspects)).await?;
@@ -187,7 +187,7 @@ impl Files {
                 )));
             }
         }
-        if has_private_folder && walk.missed.is_some() {
+        if walk.missed.is_some() && (has_private_folder || self.any_private_folder(folders).await?) {
             return Err(Error::forbidden(
                 "this is or links to a private folder whose blocks are missing: ask its owner for a link, or run `ipfs files \
                  stat` on your own copy of that folder and try again",
@@ -268,7 +268,7 @@ impl Files {
             && inline_content(&root).is_none();
         let blocks = self.stored_blocks(&roots, !is_here).await?;
         let (mut walk, mut suspects, mut others) = (EntryWalk::new(&*blocks), Suspects::new(), 0);
-        let mut has_private_folder = self.is_private_folder(&root)?;
+        let mut folders = HashSet::from([root]);
         walk.descend(roots).await?;
         for _ in 0..2 * SAMPLE {
             let Some(mut links) = walk.next().await? else { break };
@@ -276,7 +276,7 @@ impl Files {
             let (files, count) = (self.clone(), links.len().max(1));
             let (found, mut unknown) = runtime::unblock(move || files.sort_links(links)).await?;
             unknown.retain(may_link);
-            has_private_folder |= self.any_private_folder(&unknown)?;
+            folders.extend(&unknown);
             others += count - found.len() - unknown.len();
             suspects.extend(found);
             if suspects.len() + others >= SAMPLE {
@@ -285,7 +285,7 @@ impl Files {
             walk.descend(unknown).await?;
         }
         // The sample says nothing of the subfolders that were collected.
-        if walk.missed.is_some() && has_private_folder && !self.is_noted(ROOT, &root)? {
+        if walk.missed.is_some() && self.any_private_folder(folders).await? && !self.is_noted(ROOT, &root)? {
             return self.search_linked(root, true).await.map(drop);
         }
         if suspects.len() < others {

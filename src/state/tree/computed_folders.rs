@@ -43,8 +43,8 @@ pub fn with_cid(state: &impl Lookup, cid: &Cid) -> Result<Vec<FolderView>> {
     state.rows(&prefix, b"", Command::MAX_BATCH)?.iter().map(|(key, _)| view(key)).collect()
 }
 
-/// Whether a new pin or request gets a private mark, because only restricted folders are known to have its CID. Their files
-/// are not users of that pin, so nothing else would keep `--all` from sharing them.
+/// Whether a new pin or request gets a private mark, because a restricted folder has its CID. That folder's files are not
+/// users of the pin, so nothing else would keep `--all` from sharing them. A common folder may have lost them since its note.
 ///
 /// `old` is the record so far. This runs while the log is applied, so its results must not change within a cluster version.
 pub fn passes_on_mark(state: &impl Lookup, cid: &Cid, old: Option<&Pin>) -> Result<bool> {
@@ -54,17 +54,14 @@ pub fn passes_on_mark(state: &impl Lookup, cid: &Cid, old: Option<&Pin>) -> Resu
     if views.is_empty() || old.is_some_and(has_own_claim) || has_common_user(state, cid, &[ROOT])? {
         return Ok(false);
     }
-    let mut is_private = false;
     for view in views {
         let Some(path) = state.path_to(view.folder)? else { continue };
         // The top folder is noted only with restricted ones in it.
         if view.folder == ROOT || is_private_in(&[ROOT, REMOVED], &path, state)? {
-            is_private = true;
-        } else if path.area() == ROOT {
-            return Ok(false);
+            return Ok(true);
         }
     }
-    Ok(is_private)
+    Ok(false)
 }
 
 impl TreeEditor<'_> {

@@ -65,6 +65,10 @@ fn an_earlier_version_opens_nothing_when_it_returns_but_the_owners_pin_of_the_la
     board.does(&["rm", "Ann/more"]);
     assert_eq!(cid_at(board, "Ann"), earlier);
     assert!(!has_block(board, &earlier));
+
+    board.runs(&format!("share {earlier}; pin rm {earlier}"));
+    assert_eq!(cid_at(board, "Ann"), earlier);
+    assert!(!has_block(board, &earlier));
 }
 
 #[test]

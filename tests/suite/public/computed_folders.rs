@@ -274,7 +274,7 @@ fn a_cid_from_before_a_restriction_cannot_be_pinned_while_its_board_is_off() {
 
 #[test]
 #[ignore = "slow: CPU time"]
-fn an_update_carries_no_public_mark_into_a_restricted_folder_and_a_private_copy_withholds_nothing() {
+fn an_update_carries_no_public_mark_into_a_restricted_folder() {
     let lower = opened();
     let board = &lower.peers[0];
     add_admins(board);
@@ -282,8 +282,6 @@ fn an_update_carries_no_public_mark_into_a_restricted_folder_and_a_private_copy_
         |cid: &str| board.json("GET", &format!("/allocations/{cid}"))["metadata"]["pinfold.public"].clone();
     board.does(&["mkdir", "site"]);
     board.put("site/page", "for all");
-    board.runs("cp site Ann/site");
-    cid_at(board, "Ann");
     let first = cid_at(board, "site");
     board.does(&["pin", "add", "--wait", &first]);
     assert!(mark(&first).is_null());

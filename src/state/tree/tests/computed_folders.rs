@@ -23,15 +23,26 @@ fn a_folder_has_one_cid_which_goes_with_it() {
 }
 
 #[test]
-fn a_new_pin_gets_a_private_mark_if_only_restricted_folders_have_its_cid() {
+fn a_new_pin_gets_a_private_mark_if_a_restricted_folder_has_its_cid() {
     for version in [version::PENDING_SCOPES, version::PINS_OF_PRIVATE_FOLDERS] {
         let mut world = World::new();
         world.command(Command::Version(RaiseVersion(version))).expect("accepted");
-        let notes =
-            [(20, "private"), (ROOT, "top"), (21, "both"), (22, "both"), (23, "above"), (24, "older")];
+        let notes = [
+            (20, "private"),
+            (ROOT, "top"),
+            (21, "both"),
+            (22, "common"),
+            (25, "both"),
+            (23, "above"),
+            (24, "older"),
+        ];
         for (id, content) in notes {
             if id != ROOT {
-                world.apply([folder(id, ROOT)].into_iter().chain((id != 22).then(|| Op::Set(id, private()))));
+                world.apply(
+                    [folder(id, ROOT)]
+                        .into_iter()
+                        .chain((![22, 25].contains(&id)).then(|| Op::Set(id, private()))),
+                );
             }
             world.apply([Op::NoteComputed(FolderView { folder: id, reader: 0 }, StoredCid(cid(content)))]);
         }
@@ -44,12 +55,12 @@ fn a_new_pin_gets_a_private_mark_if_only_restricted_folders_have_its_cid() {
             PinReader::new(world.tree.0.clone()).get(&cid(content)).expect("readable").expect("pinned").mark()
         };
         assert_eq!(mark(&world, "above"), None);
-        let contents = ["private", "top", "above", "both", "older"];
+        let contents = ["private", "top", "above", "both", "common", "older"];
         world.pin(PinChange::Claim(contents.map(pin).into()));
         let private = (version == version::PINS_OF_PRIVATE_FOLDERS).then_some(false);
         assert_eq!(
             contents.map(|content| mark(&world, content)),
-            [private, private, private, None, Some(true)]
+            [private, private, private, private, None, Some(true)]
         );
     }
 }
