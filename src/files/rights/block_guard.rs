@@ -68,12 +68,19 @@ impl Files {
         if pin.has_open_claim_in(&self.tree) == Ok(true)
             && pin.mode == PinMode::Recursive
             && self.principal.viewer != Viewer::Board
-            && (self.guards_links().await == Ok(false)
-                || self.missing_blocks(vec![pin.cid]).await == Ok(Vec::new()))
+            && self.has_arrived(pin.cid).await == Ok(true)
         {
             let SuppliedContent { hasher, fingerprints } = &mut *self.service.supplied.lock();
             fingerprints.insert(hasher.hash_one((self.principal.actor(), pin.cid)), REMEMBERED);
         }
+    }
+
+    /// While nothing is private, an unpin should not wait for the other boards.
+    async fn has_arrived(&self, block: Cid) -> Result<bool> {
+        if self.guards_links().await? {
+            return Ok(self.missing_blocks(vec![block]).await?.is_empty());
+        }
+        Ok(self.service.placement.are_stored(vec![block]).await? == [true])
     }
 
     pub(super) fn has_supplied(&self, cid: &Cid) -> bool {

@@ -11,6 +11,7 @@ use crate::{Command, Pin};
 use cid::Cid;
 use pinfold_base::error::Result;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// A folder as one reader lists it. Serialized as is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +45,7 @@ pub fn with_cid(state: &impl Lookup, cid: &Cid) -> Result<Vec<FolderView>> {
 }
 
 /// Whether a new pin or request gets a private mark, because a restricted folder has its CID. That folder's files are not
-/// users of the pin, so nothing else would keep `--all` from sharing them. A common folder may have lost them since its note.
+/// users of the pin, so nothing else would keep `--all` from sharing them. A copy of a common folder passes on no mark.
 ///
 /// `old` is the record so far. This runs while the log is applied, so its results must not change within a cluster version.
 pub fn passes_on_mark(state: &impl Lookup, cid: &Cid, old: Option<&Pin>) -> Result<bool> {
@@ -54,14 +55,18 @@ pub fn passes_on_mark(state: &impl Lookup, cid: &Cid, old: Option<&Pin>) -> Resu
     if views.is_empty() || old.is_some_and(has_own_claim) || has_common_user(state, cid, &[ROOT])? {
         return Ok(false);
     }
+    let (mut private_sizes, mut common_sizes) = (Vec::new(), BTreeSet::new());
     for view in views {
         let Some(path) = state.path_to(view.folder)? else { continue };
         // The top folder is noted only with restricted ones in it.
         if view.folder == ROOT || is_private_in(&[ROOT, REMOVED], &path, state)? {
-            return Ok(true);
+            private_sizes.push(path.node.size);
+        } else if path.area() == ROOT && path.node.size > 0 {
+            common_sizes.insert(path.node.size);
         }
     }
-    Ok(false)
+    // A note outlasts changes, so only the sizes tell a copy from files that have left the common folder.
+    Ok(!private_sizes.is_empty() && !private_sizes.iter().any(|size| common_sizes.contains(size)))
 }
 
 impl TreeEditor<'_> {

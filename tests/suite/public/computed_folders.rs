@@ -310,3 +310,33 @@ fn an_upper_pin_does_not_deepen_a_direct_pin_during_a_restore() {
     board.does(&["restore", "--no-accounts", &backup]);
     assert_eq!(pins_above(&Login::default(), board, &[&cid]), 200);
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_private_copy_withholds_a_common_folder_only_when_that_has_lost_its_files() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    add_admins(board);
+    for (folder, then, mark) in [("site", "", None), ("scans", "rm scans/file", Some("false"))] {
+        board.does(&["mkdir", folder]);
+        board.put(&format!("{folder}/file"), folder);
+        let cid = cid_at(board, folder);
+        board.runs(&format!("cp {folder} Ann/{folder}; {then}"));
+        assert_eq!(cid_at(board, &format!("Ann/{folder}")), cid);
+        assert_eq!(board.json("POST", &format!("/pins/{cid}"))["metadata"]["pinfold.public"].as_str(), mark);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn unpinning_what_has_never_arrived_gives_no_right_to_it() {
+    let lower = opened();
+    let board = &lower.peers[0];
+    let [_, tim] = add_admins(board);
+    let local = lower.local("papers", &[("a", "private")]);
+    let cid = Cluster::of(1).peers[0].does(&["add", "-Q", &local]);
+    assert_eq!((pins(&tim, board, &cid), tim.ask(board, &format!("DELETE /pins/{cid}"), "").0), (200, 200));
+    board.put("Ann/a", "private");
+    assert_eq!(cid_at(board, "Ann"), cid);
+    assert_eq!(pins(&tim, board, &cid), 403);
+}
