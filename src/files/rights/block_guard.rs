@@ -14,11 +14,14 @@ use pinfold_ipfs::Block;
 use pinfold_state::tree::Viewer;
 use pinfold_state::Pin;
 use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
 
 /// Beyond this many bytes, the blocks that are held back are judged at once.
 const MAX_HELD: usize = 4 << 20;
 /// A peer remembers at least this many uploads of private content.
 const REMEMBERED: usize = 1 << 16;
+/// How long an unpin waits for an IPFS node that hangs.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Who has lately uploaded content that somebody else keeps in private. Clients may send a DAG in many
 /// requests.
@@ -80,7 +83,8 @@ impl Files {
         if self.guards_links().await? {
             return Ok(self.missing_blocks(vec![block]).await?.is_empty());
         }
-        Ok(self.service.placement.are_stored(vec![block]).await? == [true])
+        let stored = self.service.placement.are_stored(vec![block]);
+        Ok(runtime::timeout(LOOKUP_TIMEOUT, "the IPFS node", stored).await? == [true])
     }
 
     pub(super) fn has_supplied(&self, cid: &Cid) -> bool {

@@ -11,8 +11,8 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PinType, FOLLOW_KEY, SUCCEEDS_KEY};
 use pinfold_state::tree::publicity::has_public_claim;
-use pinfold_state::tree::{direct_pins, live_mark, Lookup as _, Tree, Viewer, ROOT};
-use pinfold_state::{ClaimShares, Pin};
+use pinfold_state::tree::{computed_folders, direct_pins, live_mark, Lookup as _, Tree, Viewer, ROOT};
+use pinfold_state::{version, ClaimShares, Pin};
 
 /// Whether `pin` was made from the plain pin of `source`, so that a repeated update must spare its added entries and
 /// its upper pin.
@@ -61,7 +61,8 @@ impl PinService {
         };
         // The target has no pin that would show this mark.
         let inherits_mark = target.is_none() && tree.was_private_folder(&cid)?
-            || pinfold_state::tree::computed_folders::passes_on_mark(&tree, &cid, target.as_ref())?;
+            || self.local.cluster_version() >= version::PINS_OF_PRIVATE_FOLDERS
+                && computed_folders::passes_on_mark(&tree, &cid, target.as_ref())?;
         let mark = if inherits_mark { Some(false) } else { mark };
         let is_successor = |target: Pin| {
             let is_only_upper = record.upper_pin().is_some()
