@@ -258,17 +258,18 @@ impl FolderCids {
     /// Call this before the CIDs are handed out.
     #[boxed]
     pub async fn flush(&mut self) -> Result<()> {
-        let (mut computed, mut private) =
-            (std::mem::take(&mut self.computed), std::mem::take(&mut self.private));
-        // The pins of a CID that is noted were checked when they were made.
-        for (id, cid) in &computed {
-            if self.files.is_noted(*id, cid)? {
-                private.retain(|unchecked| unchecked != cid);
+        let (mut new, mut private) = (Vec::new(), std::mem::take(&mut self.private));
+        for (id, cid) in std::mem::take(&mut self.computed) {
+            if self.files.is_noted(id, &cid)? {
+                // The pins of a CID that is noted were checked when they were made.
+                private.retain(|unchecked| *unchecked != cid);
+            } else {
+                new.push((id, cid));
             }
         }
         self.withheld.extend(&self.files.awaited_by_plain_pins(&private).await?);
-        computed.retain(|(_, cid)| !self.withheld.contains(cid));
-        self.can_note = self.can_note && self.files.note_computed(computed).await?;
+        new.retain(|(_, cid)| !self.withheld.contains(cid));
+        self.can_note = self.can_note && self.files.note_computed(new).await?;
         self.files.store_folder_blocks(std::mem::take(&mut self.blocks), &mut self.withheld).await
     }
 }

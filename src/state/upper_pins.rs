@@ -179,10 +179,12 @@ fn load(txn: &mut Transaction, cid: &cid::Cid) -> Result<Option<Claims>> {
     Ok(Some(claims))
 }
 
-/// Refuses an upper pin that may have private files, if it would deepen the plain pin `own`. Every user may read all of a
-/// recursive plain pin.
-pub fn check_depth(own: &Pin, upper: &Pin) -> Result<()> {
-    if own.is_first_block_only() && upper.mode == PinMode::Recursive {
+/// Refuses an upper pin that may have private files, if it would deepen the plain pin of the record `old`. Every user may read
+/// all of a recursive plain pin. Boards check this too, since the log does so only from [`version::PINS_OF_PRIVATE_FOLDERS`] on.
+pub fn check_depth(old: Option<&Pin>, upper: &Pin) -> Result<()> {
+    if old.is_some_and(|old| old.has_own_pin() && old.is_first_block_only())
+        && upper.mode == PinMode::Recursive
+    {
         return Err(Error::conflict(format!(
             "an upper pin would make the direct pin of {} recursive, and so may open private files to all users: end any \
              unfinished restore and start all boards of the lower cluster, or remove that pin there",
@@ -197,8 +199,7 @@ fn check_beside_own_pin(txn: &mut Transaction, upper: &Pin) -> ApplyResult<()> {
     if !txn.speaks(version::PINS_OF_PRIVATE_FOLDERS)? {
         return Ok(());
     }
-    let own = txn.pin(&upper.cid)?.filter(Pin::has_own_pin);
-    own.map_or(Ok(()), |own| check_depth(&own, upper).map_err(ApplyError::Answer))
+    check_depth(txn.pin(&upper.cid)?.as_ref(), upper).map_err(ApplyError::Answer)
 }
 
 /// Adds the upper claim for which `pin` stands, and returns the record.

@@ -108,10 +108,3 @@ impl Files {
         self.service.pins.end_request(RequestId { cid, id: 0 }).await
     }
 }
-
-/// Refuses an upper pin that may have private files, beside the record `old`. The log does that from
-/// [`PINS_OF_PRIVATE_FOLDERS`](pinfold_state::version::PINS_OF_PRIVATE_FOLDERS) on.
-pub(crate) fn check_beside_direct_pin(old: Option<&Pin>, upper: &Pin) -> Result<()> {
-    old.filter(|old| old.has_own_pin())
-        .map_or(Ok(()), |own| pinfold_state::upper_pins::check_depth(own, upper))
-}

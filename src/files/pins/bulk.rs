@@ -24,7 +24,6 @@ mod rights;
 
 pub use preview::PlannedPin;
 
-use crate::compat::upper_pins::check_beside_direct_pin;
 use crate::{FileService, Files};
 use cid::Cid;
 use futures::{Stream, StreamExt};
@@ -47,7 +46,7 @@ use pinfold_peer::principal::Principal;
 use pinfold_peer::timers::Timers;
 use pinfold_state::tree::transfer::interim_time;
 use pinfold_state::tree::{live_mark, RestoreClaim, RestoreId, RestoreLookup as _};
-use pinfold_state::upper_pins::{UpperClaim, UpperScope};
+use pinfold_state::upper_pins::{check_depth, UpperClaim, UpperScope};
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinRequest, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -497,7 +496,7 @@ impl FileService {
             }
             // The line of an upper pin changes no other claim.
             if let Some(old) = existing.as_ref().filter(|_| pin.upper_pin().is_some()) {
-                let refusal = check_beside_direct_pin(Some(old), &pin).err();
+                let refusal = check_depth(Some(old), &pin).err();
                 if let Some(refusal) = refusal.filter(|_| pin.upper_pin() == Some(UpperScope::Hidden)) {
                     checked.summary.refuse(line, &refusal);
                     continue;

@@ -12,7 +12,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid, Viewer, FIRST_IMPORT_ID};
-use pinfold_state::upper_pins::{is_unrecorded, UpperPinChange, UpperScope};
+use pinfold_state::upper_pins::{check_depth, is_unrecorded, UpperPinChange, UpperScope};
 use pinfold_state::{version, Command, Pin, PinMode};
 
 impl Files {
@@ -86,7 +86,7 @@ impl Files {
     async fn commit_upper_pin(&self, mut pin: Pin) -> Result<()> {
         let (mut scope, search) = self.judge_upper_pin(pin.cid, SHORT_SEARCH).await?;
         if scope == UpperScope::Hidden || !matches!(search, Search::Complete) {
-            compat::check_beside_direct_pin(self.service.local.find(&pin.cid)?.as_ref(), &pin)?;
+            check_depth(self.service.local.find(&pin.cid)?.as_ref(), &pin)?;
         }
         // A restore sends blocks before it says which of them are removed or marked private.
         let is_restoring = self.tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID);

@@ -38,11 +38,8 @@ impl Files {
     /// Returns false if the cluster takes no changes at the moment.
     #[boxed]
     pub(crate) async fn note_computed(&self, folders: Vec<(EntryId, Cid)>) -> Result<bool> {
-        let mut ops = Vec::new();
-        for (id, cid) in folders {
-            let is_new = !self.is_noted(id, &cid)?;
-            ops.extend(is_new.then_some(Op::NoteComputed(self.view_of(id), StoredCid(cid))));
-        }
+        let note = |(id, cid)| Op::NoteComputed(self.view_of(id), StoredCid(cid));
+        let ops = Vec::from_iter(folders.into_iter().map(note));
         let local = &self.service.local;
         Ok(ops.is_empty()
             || local.cluster_version() >= version::PENDING_SCOPES
@@ -61,8 +58,8 @@ impl Files {
         let mut is_known = false;
         for view in computed_folders::with_cid(&self.tree, cid)? {
             let Some(path) = self.tree.path_to(view.folder)? else { continue };
-            // The top folder is noted only with restricted ones in it, whose rights may have changed since.
             let access = self.tree.access(&path)?;
+            // The top folder is noted only with restricted ones in it, whose rights may have changed since.
             if view.folder == ROOT || !self.principal.sees(access.as_ref()) {
                 is_known = true;
             } else if !is_common(access.as_ref()) {

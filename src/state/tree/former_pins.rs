@@ -65,11 +65,11 @@ pub(crate) fn inherited_mark(txn: &mut Transaction, cid: &Cid, claim: NewClaim) 
     let is_inherited = is_private(rest.as_ref(), &*txn)?
         || txn.speaks(version::REPINNED_MARKS)?
             && has_private_folder(&*txn, cid, rest.as_ref(), claim)?
-            && txn.pin(cid)?.is_none()
-        || claim == NewClaim::Pin && txn.speaks(version::PINS_OF_PRIVATE_FOLDERS)? && {
-            let old = txn.pin(cid)?;
-            super::computed_folders::passes_on_mark(&*txn, cid, old.as_ref())?
-        };
+            && txn.pin(cid)?.is_none();
+    if !is_inherited && claim == NewClaim::Pin && txn.speaks(version::PINS_OF_PRIVATE_FOLDERS)? {
+        let old = txn.pin(cid)?;
+        return Ok(super::computed_folders::passes_on_mark(&*txn, cid, old.as_ref())?.then_some(false));
+    }
     Ok(is_inherited.then_some(false))
 }
 

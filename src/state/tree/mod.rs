@@ -14,7 +14,7 @@
 //! | `retention` | how long something stays in Removed |
 //! | `readers` | who may read it there |
 //! | `pin_readers` | who may read all of a pin |
-//! | `computed_folders` | the CIDs that were computed for restricted folders |
+//! | `computed_folders` | the CIDs that were computed for folders |
 //! | `hidden_garbage` | what stays hidden after it was deleted for good |
 //! | `dormant` | the rights of a top-level folder while it is inside another |
 //! | `moves` | where entries were before they were moved |

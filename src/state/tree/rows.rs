@@ -13,7 +13,7 @@
 //! | `t/f`, CID, id | nothing: this folder, which that pin keeps, is [unfinished](super::unfinished_folders) |
 //! | `t/g`, multihash | nothing: this is [hidden garbage](super::hidden_garbage) |
 //! | `t/h`, id | nothing: this discarded entry was restricted |
-//! | `t/q`, id, reader | the multihash that was last [computed](super::computed_folders) for this restricted folder |
+//! | `t/q`, id, reader | the multihash that was last [computed](super::computed_folders) for this folder |
 //! | `t/r`, multihash, id, reader | nothing: the reverse of `t/q` |
 //! | `t/u`, CID | this direct pin is [deepened](super::direct_pins); 1 while it is requested, or else nothing |
 //! | `t/w`, bucket | the sorted [fingerprints](super::content_fingerprint) of files that unfinished restores hide |
