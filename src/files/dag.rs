@@ -159,8 +159,9 @@ impl Files {
     #[boxed]
     pub async fn link(&self, cid: Cid, target: &WriteTarget) -> Result<PlacedEntry> {
         self.principal.check_admin("reach content by its CID")?;
-        self.check_linked(cid, true).await?;
+        let was_complete = self.check_linked(cid, true).await?;
         let subtree = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
+        self.check_arrived(cid, was_complete).await?;
         let pin = self.service.pins.described(cid, &self.pin_options(target)?)?;
         let pin = Box::pin(self.placed_with_content(pin)).await?;
         self.insert_subtree(self.claim_ops(&pin)?, subtree, target, false).await

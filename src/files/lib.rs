@@ -109,6 +109,8 @@ pub struct Files {
     hides_unpublished: bool,
     /// Whether links are searched even on a board whose Kubo hands any block to whoever asks.
     searches_beside_kubo: bool,
+    /// Whether content that the public network has lately delivered to this board counts as not private.
+    trusts_delivered: bool,
     /// The actor whose recent uploads count, if that is not the caller.
     uploader: Option<u64>,
     /// Whether the caller is restoring, and so may link to the files that restores hide.
@@ -173,6 +175,7 @@ impl FileService {
         tasks.push(workers.start(pins::expiry::ExpiryJob::new(self)));
         tasks.push(workers.start(folder_repair::FolderRepair::new(self.clone())));
         tasks.push(workers.start(rights::garbage_cleanup::GarbageCleanup(self.clone())));
+        tasks.push(workers.start(rights::late_checks::LateChecks::new(self)));
         tasks.extend(thumbnails::workers::start(&self.thumbnails));
         tasks
     }
@@ -193,6 +196,7 @@ impl FileService {
             is_background: false,
             hides_unpublished: false,
             searches_beside_kubo: false,
+            trusts_delivered: false,
             uploader: None,
             is_restoring: false,
             has_only_list: false,

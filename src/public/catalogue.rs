@@ -48,6 +48,8 @@ pub struct PublicRoot {
     pub needs_copy: bool,
     /// Each file of a public folder counts as a root.
     pub is_folder: bool,
+    /// It is fetched, but not served, until it has been searched for private files.
+    pub is_unchecked: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,7 +202,16 @@ impl PublicNode {
 
     /// Whether a public pin will be served once this board has copied it.
     pub(super) fn is_copying(&self, root: &Cid) -> bool {
-        self.copies.is_expected(self.catalogue.keys.hash_one((root, PinMode::Recursive, false)))
+        self.copies.is_expected(self.copy_id(root))
+    }
+
+    /// Whether this board has all of a public pin that is allocated only to others.
+    pub fn has_copied(&self, root: &Cid) -> bool {
+        self.copies.is_done(self.copy_id(root))
+    }
+
+    fn copy_id(&self, root: &Cid) -> u64 {
+        self.catalogue.keys.hash_one((root, PinMode::Recursive, false))
     }
 
     fn clear_catalogue(&self, state: &mut ReviewState) {
@@ -260,6 +271,13 @@ impl PublicNode {
             let PinTask { cid, mode, .. } = offer.content;
             let id = self.catalogue.keys.hash_one((cid, mode, offer.is_folder));
             copied.extend(offer.needs_copy.then_some(id));
+            if offer.is_unchecked {
+                if offer.needs_copy {
+                    self.copies.ensure(id, &offer.content);
+                }
+                found.awaits_content = true;
+                continue;
+            }
             let known = state.graph.served_root(&self.link_to(&offer), mode)?;
             found.served.extend(known);
             if known.is_some() && !incomplete.contains(&id) {

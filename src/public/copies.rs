@@ -65,6 +65,10 @@ impl PublicCopies {
         is_done
     }
 
+    pub fn is_done(&self, id: u64) -> bool {
+        self.state.lock().done.contains(&id)
+    }
+
     /// Whether a copy is complete, or on its way without having failed.
     pub fn is_expected(&self, id: u64) -> bool {
         let State { first_attempts: CopyQueue { waiting, running }, done, .. } = &*self.state.lock();

@@ -48,12 +48,16 @@ impl LinkProofs {
 }
 
 impl PublicNode {
+    /// Whether a block has lately come from outside, with any proof that its links needed.
+    pub fn has_delivered(&self, cid: &Cid) -> bool {
+        self.link_proofs.delivered.lock().contains(self.link_proofs.fingerprint(cid))
+    }
+
     /// The links that need a proof. Blocking.
     pub(crate) fn unproven(&self, links: Vec<Cid>) -> Result<Vec<Cid>> {
         let (proofs, mut stored, mut others) = (&self.link_proofs, Vec::new(), Vec::new());
         for cid in stored_links(links) {
-            let is_delivered = proofs.delivered.lock().contains(proofs.fingerprint(&cid));
-            if !is_delivered && !self.serves(&cid) {
+            if !self.has_delivered(&cid) && !self.serves(&cid) {
                 if self.node.blocks().size(&cid)?.is_some() { &mut stored } else { &mut others }.push(cid);
             }
         }

@@ -69,6 +69,8 @@ pub(super) const FORMAT_21: u8 = 21;
 pub(super) const FORMAT_22: u8 = 22;
 /// Introduced with cluster version 39.
 pub(super) const FORMAT_23: u8 = 23;
+/// Introduced with cluster version 42.
+pub(super) const FORMAT_24: u8 = 24;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

@@ -30,6 +30,7 @@ use super::transaction::{ApplyResult, Transaction};
 use super::tree::TreeChange;
 use super::trust::TrustChange;
 use super::types::{Event, Outcome};
+use super::unchecked_pins::UncheckedPinChange;
 use super::upper_pins::UpperPinChange;
 use super::version::RaiseVersion;
 use crate::store::record::{self, DecodeError};
@@ -311,4 +312,6 @@ families! {
     Kubo(KuboUse),
     /// End the claim of an upper cluster.
     UpperPin(UpperPinChange),
+    /// Note that a pin has yet to be searched for private files.
+    UncheckedPin(UncheckedPinChange),
 }

@@ -58,6 +58,7 @@ pub mod transfer;
 pub mod tree;
 mod trust;
 mod types;
+pub mod unchecked_pins;
 pub mod upper_pins;
 pub mod version;
 

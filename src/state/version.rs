@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
 /// The highest version that this build supports.
-pub const SPOKEN: u16 = 41;
+pub const SPOKEN: u16 = 42;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -169,10 +169,12 @@ pub const PENDING_SCOPES: u16 = 40;
 /// From this version on a new pin of a restricted folder's computed CID gets a private mark, and a hidden or pending upper pin
 /// cannot deepen a direct pin.
 pub const PINS_OF_PRIVATE_FOLDERS: u16 = 41;
+/// From this version on, a pin whose content could not be searched for private files is [unchecked](super::unchecked_pins).
+pub const UNCHECKED_PINS: u16 = 42;
 
 /// The first release (major, minor) that supports each version. Future releases match the last line, so they
 /// are assumed to support everything that this build does.
-const RELEASES: [((u64, u64), u16); 41] = [
+const RELEASES: [((u64, u64), u16); 42] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -214,6 +216,7 @@ const RELEASES: [((u64, u64), u16); 41] = [
     ((0, 46), UPPER_PINS),
     ((0, 47), PENDING_SCOPES),
     ((0, 48), PINS_OF_PRIVATE_FOLDERS),
+    ((0, 49), UNCHECKED_PINS),
 ];
 
 /// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
@@ -394,8 +397,9 @@ mod tests {
             ("0.46.0", 39),
             ("0.47.0", 40),
             ("0.48.0", 41),
-            ("0.99.0+git", 41),
-            ("7.0.0", 41),
+            ("0.49.0", 42),
+            ("0.99.0+git", 42),
+            ("7.0.0", 42),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -313,6 +313,8 @@ impl PinRestore {
         }
         // An existing pin already keeps the content, so it needs no provisional one.
         ready.retain(|line| !self.rules.provisional || line.existing.is_none());
+        let unchecked = ready.iter().filter(|line| line.was_unchecked()).map(|line| line.pin.cid);
+        self.files.restore_checks(unchecked.collect()).await?;
         let claimed = self.claim(&mut ready).await?;
         if self.rules.provisional {
             let expiries = ready.iter().map(|line| (line.pin.cid.into(), line.pin.expire_at.secs)).collect();

@@ -11,10 +11,12 @@ use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{PublicScope, FOLLOW_KEY};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::PinTask;
-use pinfold_peer::network::policy::{has_private_files, PublishingPolicy};
+use pinfold_peer::network::policy::{has_private_files, is_unchecked, PublishingPolicy};
 use pinfold_public::{PublicNode, PublicRoot, ReviewProgress};
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{direct_pins, EntryId, Lookup as _, RestoreLookup as _, Tree, Viewer, ROOT};
+use pinfold_state::tree::{
+    direct_pins, hidden_garbage, EntryId, Lookup as _, RestoreLookup as _, Tree, Viewer, ROOT,
+};
 use pinfold_state::{Event, Pin, PinMode, PinReader};
 use std::path::Path;
 use std::sync::Arc;
@@ -205,8 +207,11 @@ impl CatalogueUpdater {
         let mut everything =
             self.service.network.scope() == PublicScope::All && has_private_files(&tree) == Ok(false);
         let mut following = Vec::new();
+        // An unchecked pin can keep deleted private files from being collected.
+        let has_deleted = hidden_garbage::is_empty(&tree) != Ok(true);
+        let withholds = |pin: &Pin| is_private(pin, &tree) || has_deleted && is_unchecked(pin, &tree);
         for pin in &pins {
-            everything = everything && pin.as_ref().is_ok_and(|pin| !is_private(pin, &tree));
+            everything = everything && pin.as_ref().is_ok_and(|pin| !withholds(pin));
             following.extend(pin.ok().filter(|pin| pin.metadata.contains_key(FOLLOW_KEY)).map(|pin| pin.cid));
         }
         *self.service.network.following.lock() = following;
@@ -222,6 +227,7 @@ impl CatalogueUpdater {
                 since,
                 needs_copy: true,
                 is_folder: mode == PinMode::Recursive,
+                is_unchecked: false,
             })
         });
         let pins = pins.iter().filter_map(|pin| pin.map(|pin| policy.offer(pin, &tree)).transpose());

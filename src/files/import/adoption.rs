@@ -49,8 +49,8 @@ impl Files {
             }
             _ => {}
         }
-        files.check_linked(cid, true).await?;
-        runtime::unblock(move || files.check_adoptable(&cid)).await?;
+        let (was_complete, judge) = (files.check_linked(cid, true).await?, files.clone());
+        runtime::unblock(move || judge.check_adoptable(&cid)).await?;
         let folder = path.split()?.0;
         self.make_folders(&folder, FolderForm::default()).await?;
         if !public && self.is_marked(&self.get(&folder)?)? {
@@ -67,6 +67,7 @@ impl Files {
         }
         let target = self.target(&path, OnConflict::KeepBoth)?;
         let subtree = Box::pin(self.outline_of_dag(cid, crate::now(), MAX_ENTRIES)).await?;
+        files.check_arrived(cid, was_complete).await?;
         let (FileService { local, network, pins, .. }, options) =
             (&*self.service, self.pin_options(&target)?);
         let is_open = public || local.find(&cid)?.is_some_and(|known| network.is_public_anywhere(&known));

@@ -115,7 +115,14 @@ impl Files {
             files.check_cid(&cid)
         })
         .await?;
-        self.check_linked(cid, true).await
+        self.check_link_target(cid).await
+    }
+
+    async fn check_link_target(&self, cid: Cid) -> Result<()> {
+        if self.check_linked(cid, true).await? {
+            return Ok(());
+        }
+        self.ask_for_checks(&[cid]).await
     }
 
     /// A link makes a direct pin recursive for good, and every user may read all of a recursive plain pin.
@@ -123,7 +130,7 @@ impl Files {
         if pin.mode == PinMode::Recursive {
             return Ok(());
         }
-        match self.service.view(Principal::admin(Viewer::Other)).check_linked(pin.cid, true).await {
+        match self.service.view(Principal::admin(Viewer::Other)).check_link_target(pin.cid).await {
             Err(error) if error.kind() == Kind::Forbidden => Err(Error::forbidden(format!(
                 "a link would make the direct pin of {} recursive, and so open private files to all users: share \
                  the files by their paths",

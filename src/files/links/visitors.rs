@@ -47,6 +47,11 @@ impl FileService {
     /// `None` unless the link is open.
     pub fn visit(self: &Arc<Self>, link: EntryId) -> Result<Option<LinkAccess>> {
         if let Some(pinned) = self.linked(link)? {
+            if self.view(Principal::stranger()).pending_check(&pinned.cid)?.is_some() {
+                return Err(Error::unavailable(
+                    "this content has not been checked yet: try again later, or ask whoever has sent you the link",
+                ));
+            }
             return Ok(Some(LinkAccess::Pinned(pinned, pinfold_ipfs::slow_disk::reader(self.local.ipfs())?)));
         }
         let files = self.view(Principal::stranger());

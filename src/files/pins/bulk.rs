@@ -192,6 +192,9 @@ struct CheckedBatch {
     overruled_marks: Vec<u64>,
     /// The scopes that lines have saved for upper claims that exist here too.
     upper_scopes: Vec<(Cid, UpperScope)>,
+    /// The CIDs that could not be searched for private files, and those whose lines say so.
+    unchecked: Vec<Cid>,
+    saved_unchecked: Vec<Cid>,
     /// Whether any pin in the batch has an expiry.
     expires: bool,
     summary: ImportSummary,
@@ -355,6 +358,7 @@ impl FileService {
                 let cids = Vec::from_iter(checked.cids().copied());
                 Timers(&self.local).start_for_pins(&cids, &importer.options).await?;
             }
+            importer.ask_for_checks(&mut checked).await?;
             refused += checked.summary.refused;
             lines += checked.summary.lines;
             let cids = checked.cids().copied().collect();
@@ -381,9 +385,11 @@ impl FileService {
         importer: Arc<Importer>,
     ) -> Result<CheckedBatch> {
         let service = self.clone();
-        let judge = importer.clone();
-        let mut checked = runtime::unblock(move || service.check_now(&batch, &importer)).await?;
-        judge.check_links(&mut checked).await.map(|()| checked)
+        let (judge, lines) = (importer.clone(), batch.clone());
+        let mut checked = runtime::unblock(move || service.check_now(&lines, &importer)).await?;
+        judge.check_links(&mut checked).await?;
+        checked.note_saved_checks(&batch);
+        Ok(checked)
     }
 
     fn check_now(&self, batch: &[ListEntry], importer: &Importer) -> Result<CheckedBatch> {

@@ -112,7 +112,9 @@ impl Files {
         let (limit, began) = (if is_whole { LONG_SEARCH } else { SHORT_SEARCH }, Instant::now());
         let scope = match self.judge_pending_pin(cid, limit).await? {
             _ if !self.tree.restores()?.is_empty() => return Ok(()),
-            (scope, Search::Complete) => scope,
+            (scope, search @ (Search::Complete | Search::Unfetched)) => {
+                self.note_upper_search(cid, &search).await.map(|()| scope)?
+            }
             (_, Search::Missed) => return Ok(()),
             // One block that does not arrive is a timeout too.
             (_, Search::Failed(error))

@@ -92,21 +92,21 @@ impl Files {
         runtime::unblock(move || files.check_entries(&cid, public)).await.map(drop)
     }
 
-    /// Refuses options that the viewer may not pin a CID with.
+    /// Refuses options that the viewer may not pin a CID with. For a recursive pin, returns whether all of it was searched.
     #[boxed]
-    pub async fn check_pinning(&self, cid: Cid, options: &PinOptions) -> Result<()> {
+    pub async fn check_pinning(&self, cid: Cid, options: &PinOptions) -> Result<Option<bool>> {
         self.principal.check_admin("pin")?;
         self.check_content(cid).await?;
-        if options.mode == PinMode::Recursive || options.pin_update.is_some() {
-            self.check_linked(cid, true).await?;
+        let is_complete = if options.mode == PinMode::Recursive || options.pin_update.is_some() {
+            Some(self.check_linked(cid, true).await?)
         } else {
-            self.check_first_block(cid).await?;
-        }
+            self.check_first_block(cid).await.map(|()| None)?
+        };
         let source = options.pin_update.map(|source| self.service.local.find(&source)).transpose()?.flatten();
-        match mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {
-            Some(public) => self.check_marking(cid, public).await,
-            None => Ok(()),
+        if let Some(public) = mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {
+            self.check_marking(cid, public).await?;
         }
+        Ok(is_complete)
     }
 
     /// Pins as the REST API does: it changes the plain pin if there is one, or else the added entries of the
@@ -119,14 +119,15 @@ impl Files {
         {
             self.prepare().await?;
         }
-        self.check_pinning(cid, &options).await?;
-        Timers(&self.service.local).start_for_pins(&[cid], &options).await?;
-        let is_public = options.is_public();
-        let pin = match self.repin(cid, &options, None).await? {
-            Some(pin) => pin,
-            None => self.service.pins.pin(cid, options).await?,
+        let make = async {
+            Timers(&self.service.local).start_for_pins(&[cid], &options).await?;
+            match self.repin(cid, &options, None).await? {
+                Some(pin) => Ok(pin),
+                None => self.service.pins.pin(cid, options.clone()).await,
+            }
         };
-        if is_public {
+        let pin = self.checking(cid, &options, Box::pin(make)).await?;
+        if options.is_public() {
             self.audit_mark(&cid, true).await;
         }
         Ok(pin)
@@ -269,7 +270,15 @@ impl Files {
         options: &PinOptions,
         instead_of: Option<RequestId>,
     ) -> Result<(Pin, PinRequest)> {
-        self.check_pinning(cid, options).await?;
+        self.checking(cid, options, Box::pin(self.make_request(cid, options, instead_of))).await
+    }
+
+    async fn make_request(
+        &self,
+        cid: Cid,
+        options: &PinOptions,
+        instead_of: Option<RequestId>,
+    ) -> Result<(Pin, PinRequest)> {
         let mut entry = None;
         let mut marked = options.clone();
         if let Some(old) = instead_of {

@@ -1,4 +1,4 @@
-//! When the leader searches the content of [pending pins](super::pending_scopes).
+//! When the content of [pending](super::pending_scopes) or [unchecked](crate::rights::late_checks) pins is searched.
 
 use cid::Cid;
 use pinfold_base::runtime::Backoff;
@@ -14,14 +14,24 @@ const STALE_AFTER: Duration = Duration::from_secs(3_600);
 /// Further pins without a whole copy wait until there is room.
 const MAX_WAITING: usize = 10_000;
 
-#[derive(Default)]
 pub(crate) struct SearchSchedule {
+    retry_pauses: Backoff,
     /// The next search of each pin, and the pauses if one has failed.
     waiting: HashMap<Cid, (Instant, Option<Backoff>)>,
 }
 
+impl Default for SearchSchedule {
+    fn default() -> Self {
+        SearchSchedule::with_pauses(RETRY_PAUSES)
+    }
+}
+
 impl SearchSchedule {
-    pub(super) fn is_due(&mut self, cid: Cid, is_whole: bool, now: Instant) -> bool {
+    pub(crate) fn with_pauses(retry_pauses: Backoff) -> Self {
+        SearchSchedule { retry_pauses, waiting: HashMap::new() }
+    }
+
+    pub(crate) fn is_due(&mut self, cid: Cid, is_whole: bool, now: Instant) -> bool {
         if let Some((due, pauses)) = self.waiting.get(&cid) {
             return *due <= now || is_whole && pauses.is_none();
         }
@@ -31,8 +41,9 @@ impl SearchSchedule {
         is_whole
     }
 
-    pub(super) fn note(&mut self, cid: Cid, has_succeeded: bool, now: Instant) {
-        let mut pauses = self.waiting.remove(&cid).and_then(|(_, pauses)| pauses).unwrap_or(RETRY_PAUSES);
+    pub(crate) fn note(&mut self, cid: Cid, has_succeeded: bool, now: Instant) {
+        let mut pauses =
+            self.waiting.remove(&cid).and_then(|(_, pauses)| pauses).unwrap_or(self.retry_pauses);
         if !has_succeeded {
             let due = now + pauses.pause();
             pauses.failed();
@@ -40,7 +51,7 @@ impl SearchSchedule {
         }
     }
 
-    pub(super) fn forget_stale(&mut self, now: Instant) {
+    pub(crate) fn forget_stale(&mut self, now: Instant) {
         self.waiting.retain(|_, (due, _)| *due + STALE_AFTER > now);
     }
 

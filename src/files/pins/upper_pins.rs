@@ -85,16 +85,17 @@ impl Files {
     /// Commits a pin as an upper claim, with the scope that its content allows.
     async fn commit_upper_pin(&self, mut pin: Pin) -> Result<()> {
         let (mut scope, search) = self.judge_upper_pin(pin.cid, SHORT_SEARCH).await?;
-        if scope == UpperScope::Hidden || !matches!(search, Search::Complete) {
+        if scope == UpperScope::Hidden || search.is_unfinished() {
             check_depth(self.service.local.find(&pin.cid)?.as_ref(), &pin)?;
         }
         // A restore sends blocks before it says which of them are removed or marked private.
         let is_restoring = self.tree.restores()?.iter().any(|(id, _)| *id < FIRST_IMPORT_ID);
-        let is_doubtful = scope != UpperScope::Hidden && is_restoring || !matches!(search, Search::Complete);
+        let is_doubtful = scope != UpperScope::Hidden && is_restoring || search.is_unfinished();
         if is_doubtful && self.has_pending_scopes() {
             pin.make_upper_pin(scope);
             return self.change_upper_claims(UpperPinChange::AddPending(pin.encode())).await;
         }
+        self.note_upper_search(pin.cid, &search).await?;
         if matches!(search, Search::Failed(_)) {
             scope = UpperScope::Hidden;
         }

@@ -19,12 +19,27 @@ pub(super) const SHORT_SEARCH: Duration = Duration::from_secs(10);
 pub(super) enum Search {
     /// It has seen all that this cluster may withhold.
     Complete,
+    /// It has missed folders that no board has, so the pin is [unchecked](pinfold_state::unchecked_pins).
+    Unfetched,
     /// It has missed folders, which an absent board or a restore may bring.
     Missed,
     Failed(Error),
 }
 
+impl Search {
+    /// Whether a later search could give the pin another scope.
+    pub(super) fn is_unfinished(&self) -> bool {
+        matches!(self, Search::Missed | Search::Failed(_))
+    }
+}
+
 impl Files {
+    /// Call this before an upper claim gets the scope that a search has found.
+    pub(super) async fn note_upper_search(&self, cid: Cid, search: &Search) -> Result<()> {
+        let reader = self.service.view(Principal::admin(Viewer::Other));
+        reader.ask_for_checks(matches!(search, Search::Unfetched).then_some(cid).as_slice()).await
+    }
+
     /// Whether an upper pin shows a CID that `--all` does not share. Blocks.
     pub(crate) fn has_withheld_upper_pin(&self, cid: &Cid) -> Result<bool> {
         for form in forms_of(cid) {
@@ -98,7 +113,8 @@ impl Files {
             Err(error) if error.kind() == Kind::Forbidden => return Ok(None),
             Err(error) => Search::Failed(error),
             Ok(false) if could_miss || self.may_miss_blocks()? => Search::Missed,
-            Ok(_) => return Ok(Some(Search::Complete)),
+            Ok(false) => Search::Unfetched,
+            Ok(true) => return Ok(Some(Search::Complete)),
         };
         Ok(Some(if self.withholds_anything().await? { search } else { Search::Complete }))
     }

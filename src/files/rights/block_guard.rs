@@ -6,7 +6,6 @@ use crate::Files;
 use cid::Cid;
 use pinfold_base::generations::GenerationalSet;
 use pinfold_base::runtime::boxed;
-use pinfold_base::types::PinMode;
 use pinfold_base::{runtime, Result};
 use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::links_in_any_codec;
@@ -68,8 +67,7 @@ impl Files {
     /// A pin whose first block has never come has shown nothing.
     #[boxed]
     pub(crate) async fn note_unpinned(&self, pin: &Pin) {
-        if pin.has_open_claim_in(&self.tree) == Ok(true)
-            && pin.mode == PinMode::Recursive
+        if self.opens_to_all(pin) == Ok(true)
             && self.principal.viewer != Viewer::Board
             && self.has_arrived(pin.cid).await == Ok(true)
         {

@@ -87,7 +87,7 @@ impl Files {
     #[boxed]
     pub(crate) async fn check_first_block(&self, cid: Cid) -> Result<()> {
         if self.is_private_folder(&cid)? {
-            return self.check_linked(cid, true).await;
+            return self.check_linked(cid, true).await.map(drop);
         }
         self.check_unpinned_folder(cid).await
     }

@@ -8,7 +8,6 @@ use cid::{Cid, Hash};
 use futures::TryStreamExt as _;
 use pinfold_base::runtime::boxed;
 use pinfold_base::spill::FingerprintSet;
-use pinfold_base::types::PinMode;
 use pinfold_base::{runtime, Error, Kind, Result};
 use pinfold_ipfs::car::stored_links;
 use pinfold_ipfs::unixfs::hash::inline_content;
@@ -103,6 +102,7 @@ impl Files {
             || self.tree.any_user(cid, |path| Ok(path.node.size == 0 && path.node.cid() == Some(*cid)));
         Ok((is_unpublished || self.hides_linked_pin(cid)? || self.needs_search(cid)?)
             && !self.has_supplied(cid)
+            && !self.is_delivered(cid)
             && !is_empty()?)
     }
 
@@ -139,17 +139,17 @@ impl Files {
     }
 
     /// Refuses an archive of a DAG that has a private file or folder in it, or a new claim on one. With
-    /// `asks_boards`, the blocks of other boards are read too.
-    pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<()> {
+    /// `asks_boards`, the blocks of other boards are read too. Returns whether it has found all that it had to read.
+    pub(crate) async fn check_linked(&self, root: Cid, asks_boards: bool) -> Result<bool> {
         let is_complete = self.search_linked(root, asks_boards).await?;
         // The claim of an import shows nothing.
         if !is_complete && (asks_boards || !self.is_restoring) {
             self.check_not_pending(&root)?;
         }
-        Ok(())
+        Ok(is_complete)
     }
 
-    /// The same, but it accepts the missing blocks of a pending pin. Returns whether it has found all that it had to read.
+    /// The same, but it accepts the missing blocks of a pending pin.
     #[boxed]
     pub(crate) async fn search_linked(&self, root: Cid, asks_boards: bool) -> Result<bool> {
         let root = self.as_private_folder(root)?;
@@ -215,7 +215,7 @@ impl Files {
             && self.guards_links().await?)
     }
 
-    /// Whether a CID is that of a plain pin, or of a file or an unchanged folder that the viewer sees.
+    /// Whether a CID is that of a checked plain pin, or of a file or an unchanged folder that the viewer sees.
     fn sees_all_below(&self, root: &Cid) -> Result<bool> {
         let Some(pin) = self.deciding_record(root)?.filter(|pin| self.shows(pin)) else {
             return Ok(false);
@@ -231,7 +231,7 @@ impl Files {
             Ok(true)
         })?;
         let is_whole = sees_folder && !deleted_files::may_be_missing(&self.tree, root)?;
-        Ok(is_whole || pin.mode == PinMode::Recursive && pin.has_open_claim_in(&self.tree)?)
+        Ok(is_whole || self.opens_to_all(&pin)?)
     }
 
     /// Refuses to read what a path from `root` has led to, if that is private or, for an archive, contains something
@@ -356,9 +356,7 @@ impl Files {
             let links = match walk.next().await? {
                 Some(links) => links,
                 None => match pins.try_next().await? {
-                    Some(pin) if pin.has_open_claim_in(&self.tree)? && pin.mode == PinMode::Recursive => {
-                        stored_links(vec![pin.cid])
-                    }
+                    Some(pin) if self.opens_to_all(&pin)? => stored_links(vec![pin.cid]),
                     Some(_) => continue,
                     None => break,
                 },

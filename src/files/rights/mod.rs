@@ -10,6 +10,7 @@
 //! | `reading` | the same for blocks |
 //! | `linking`, `block_guard` | blocks that link to private content |
 //! | `computed_folders` | links to restricted folders whose blocks are missing |
+//! | `unchecked_pins`, `late_checks` | pins whose links can be judged only once their blocks have arrived |
 //! | `left_out` | private files that a restore has stored inside a folder, but not brought back |
 //! | `deleted_guard` | entries of a list that name deleted private content |
 //! | `garbage_cleanup` | when deleted private content need no longer be hidden |
@@ -25,6 +26,7 @@ pub(crate) mod block_guard;
 mod computed_folders;
 pub(crate) mod deleted_guard;
 pub(super) mod garbage_cleanup;
+pub(super) mod late_checks;
 pub(crate) mod left_out;
 pub(crate) mod linking;
 pub(super) mod moving;
@@ -36,3 +38,4 @@ pub(super) mod read_grant;
 pub(super) mod reading;
 mod scope;
 mod shared_copies;
+mod unchecked_pins;

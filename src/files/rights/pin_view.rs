@@ -285,8 +285,8 @@ impl PinView {
     /// Makes a plain pin, whatever entries the CID has.
     #[boxed]
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
-        self.0.check_pinning(cid, &options).await?;
-        self.changing()?.pin(cid, options).await
+        let make = async { self.changing()?.pin(cid, options.clone()).await };
+        self.0.checking(cid, &options, Box::pin(make)).await
     }
 
     /// Like `pin`, then streams the number of blocks that the holders have reached until they finish.
@@ -296,8 +296,8 @@ impl PinView {
         cid: Cid,
         options: PinOptions,
     ) -> Result<BoxStream<'static, Result<u64>>> {
-        self.0.check_pinning(cid, &options).await?;
-        self.changing()?.pin_and_follow(cid, options).await
+        let make = async { self.changing()?.pin_and_follow(cid, options.clone()).await };
+        self.0.checking(cid, &options, Box::pin(make)).await
     }
 
     /// Streams the progress of a CID that is pinned. Unless it `is_new`, a failed pin is retried.
@@ -312,9 +312,11 @@ impl PinView {
     /// the whole DAG, or only its root.
     #[boxed]
     pub async fn pin_local_content(&self, cid: Cid, uploaded: PinMode) -> Result<Option<Shortfall>> {
-        self.0.check_pinning(cid, &PinOptions::default()).await?;
-        self.changing()?;
-        self.0.service.pin_local_content(cid, uploaded).await
+        let make = async {
+            self.changing()?;
+            self.0.service.pin_local_content(cid, uploaded).await
+        };
+        self.0.checking(cid, &PinOptions::default(), Box::pin(make)).await
     }
 
     /// Records a block that the caller has stored in this board's Kubo for a pin of an upper cluster.

@@ -239,6 +239,9 @@ impl Files {
         if public && deleted_files::may_be_missing(&self.tree, &cid)? {
             self.check_linked(cid, true).await?;
         }
+        if public {
+            self.check_publishable_pin(cid).await?;
+        }
         if public
             && self
                 .service

@@ -95,7 +95,7 @@ impl Files {
     pub async fn may_read_whole(&self, pin: Cid) -> Result<bool> {
         match self.check_linked(pin, true).await {
             Err(error) if error.kind() == Kind::Forbidden && self.tree.has_files(&pin)? => Ok(false),
-            checked => checked.map(|()| true),
+            checked => checked.map(|_| true),
         }
     }
 

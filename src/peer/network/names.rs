@@ -1,8 +1,10 @@
 //! From `/ipns/…` to content. The cluster's own names resolve on every board, also without the Internet; for
 //! the others, a private board asks a public one.
 
+use super::policy::has_private_files;
 use super::PublicNetwork;
 use crate::pins::options::PinOptions;
+use crate::pins::unchecked::PinChecks;
 use crate::rpc::{cid_of, Handlers};
 use cid::Cid;
 use futures::future::BoxFuture;
@@ -11,9 +13,11 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::runtime::{self, boxed};
 use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
+use pinfold_ipfs::unixfs::may_link;
 use pinfold_net::rpc::Method;
 use pinfold_public::ipns;
 use pinfold_public::names::{canonical, NameTarget};
+use pinfold_state::tree::{hidden_garbage, Viewer};
 use std::time::Duration;
 
 const MAX_DEPTH: usize = 32;
@@ -201,7 +205,8 @@ impl PublicNetwork {
         }
     }
 
-    /// Refuses to let a foreign name publish content that only this cluster has.
+    /// Refuses to let a foreign name publish content that only this cluster has. Blocks below the root may still come from
+    /// inside, so the pin will be unchecked.
     #[boxed]
     pub async fn check_publishable(&self, target: &ResolvedPath, cid: Cid) -> Result<()> {
         if !target.is_foreign {
@@ -213,7 +218,14 @@ impl PublicNetwork {
             ))),
             Err(error) if !PROVE.is_unknown(&error) => Err(error),
             _ => Ok(()),
+        }?;
+        let tree = self.local.tree();
+        let has_private =
+            move || Ok::<_, Error>(has_private_files(&tree)? || !hidden_garbage::is_empty(&tree)?);
+        if may_link(&cid) && runtime::unblock(has_private).await? {
+            PinChecks(&self.local).ask(&Viewer::Other, &[cid]).await?;
         }
+        Ok(())
     }
 
     /// Resolves a path for a new pin. What a foreign name points to is marked public, or it could not be

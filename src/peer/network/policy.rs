@@ -13,7 +13,7 @@ use pinfold_state::tree::{
     deleted_files, publicity, unfinished_folders, Lookup as _, RestoreLookup as _, Tree, Viewer, DISCARDED,
     LINKED, REMOVED, ROOT,
 };
-use pinfold_state::{Pin, PinMode, PinType};
+use pinfold_state::{unchecked_pins, Pin, PinMode, PinType};
 
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
@@ -62,6 +62,10 @@ pub fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
     publicity::is_public(pin, scope, tree) == Ok(true)
 }
 
+pub fn is_unchecked(pin: &Pin, tree: &Tree) -> bool {
+    unchecked_pins::awaited_by(tree, pin) != Ok(None)
+}
+
 /// Whether a private mark on a new claim would hide what the cluster shares already. A direct pin shares only the
 /// first block, and the new claim would make it recursive.
 pub fn is_shared_already(pin: &Pin, tree: &Tree) -> bool {
@@ -107,6 +111,7 @@ impl PublishingPolicy {
         let needs_copy = self.stands_in_for(&pin);
         let is_ours = pin.kind != PinType::Meta && (needs_copy || pin.is_allocated_to(&self.me));
         (is_ours && is_public(&pin, self.scope, tree)).then(|| PublicRoot {
+            is_unchecked: is_unchecked(&pin, tree),
             content: PinTask { providers: pin.origins, ..PinTask::new(pin.cid, pin.mode) },
             since: pin.timestamp.secs,
             needs_copy,

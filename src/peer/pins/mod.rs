@@ -33,6 +33,7 @@ pub(crate) mod repos;
 mod requests;
 pub(crate) mod status;
 pub mod summary;
+pub mod unchecked;
 pub mod unfetched;
 pub mod update;
 mod upload_hold;

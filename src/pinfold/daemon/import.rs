@@ -16,6 +16,8 @@ use pinfold_net::split_p2p;
 use pinfold_raft::{bootstrap, StartMode};
 use pinfold_state::store::{self, rotate, LogBatch, LogStore, StateStore};
 use pinfold_state::tree::{LeaderNote, Op, Tree, TreeChange, TreeLoader};
+use pinfold_state::tree::{StoredCid, Viewer};
+use pinfold_state::unchecked_pins::UncheckedPinChange;
 use pinfold_state::{seed, transfer, Applied, Command, Pin, PinReader, PinRequest, StateMachine};
 use raft::eraftpb::HardState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +101,8 @@ pub fn state_import(
         has_versions |= pin.as_ref().is_ok_and(|pin| pin.requests.iter().any(PinRequest::is_replaced));
     });
     let founded = found_with(&fresh, &identity, &config.cluster.peername, noted);
-    let (tree, report) = (pins.tree.take(), pins.into_report());
+    let (tree, unchecked, report) =
+        (pins.tree.take(), std::mem::take(&mut pins.unchecked), pins.into_report());
     let good = report.fault_count == 0 || overrides.skip_bad;
     let done = founded.and_then(|pins| {
         if good && report.pins == 0 && !report.is_empty_list {
@@ -110,6 +113,7 @@ pub fn state_import(
         }
         if let Some(records) = tree.filter(|_| good) {
             restore_tree(&fresh, records, has_versions)?;
+            restore_checks(&fresh, &unchecked)?;
         }
         Ok((good, pins))
     });
@@ -169,10 +173,7 @@ fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_version
     let state: Arc<dyn StateStore> = Arc::new(state);
     let (mut machine, mut load) = (StateMachine::open(state.clone())?, TreeLoader::new(Tree(state.clone())));
     let mut apply = |ops| {
-        let (command, last) =
-            (Command::Tree(TreeChange { at: Timestamp::now().unix_nanos(), ops }), machine.applied());
-        command.check()?;
-        machine.apply(Applied { index: last.index + 1, ..last }, Some(command))?.0?;
+        apply_next(&mut machine, Command::Tree(TreeChange { at: Timestamp::now().unix_nanos(), ops }))?;
         state.flush()
     };
     for record in serde_json::Deserializer::from_reader(BufReader::new(records)).into_iter() {
@@ -184,6 +185,33 @@ fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_version
     let upgrade =
         (!has_tree).then_some(Op::Note { note: LeaderNote::Upgrade, from: None, to: Some(Vec::new()) });
     begin_after(&mut log, apply(Vec::from_iter(upgrade))?)
+}
+
+/// Leaves the pins with these packed CIDs unchecked, as they were saved.
+fn restore_checks(data: &Path, mut packed: &[u8]) -> Result<()> {
+    if packed.is_empty() {
+        return Ok(());
+    }
+    let (mut log, state) = store::open(data)?;
+    let state: Arc<dyn StateStore> = Arc::new(state);
+    let mut machine = StateMachine::open(state.clone())?;
+    while !packed.is_empty() {
+        let mut cids = Vec::new();
+        while !packed.is_empty() && cids.len() < Command::MAX_BATCH {
+            let cid =
+                cid::Cid::read_bytes(&mut packed).map_err(|error| Error::internal(error.to_string()))?;
+            cids.push(StoredCid(cid));
+        }
+        apply_next(&mut machine, Command::UncheckedPin(UncheckedPinChange::Add(Viewer::Other, cids)))?;
+        state.flush()?;
+    }
+    begin_after(&mut log, machine.applied())
+}
+
+fn apply_next(machine: &mut StateMachine, command: Command) -> Result<()> {
+    command.check()?;
+    let last = machine.applied();
+    machine.apply(Applied { index: last.index + 1, ..last }, Some(command))?.0.map(drop)
 }
 
 fn begin_after(log: &mut store::LmdbLog, at: Applied) -> Result<()> {

@@ -7,7 +7,7 @@
 //! its [`ImportReport`].
 
 use super::leaks::LeakDetector;
-use crate::tree::transfer::{has_entry_marks, is_only_linked, pin_in, records_in};
+use crate::tree::transfer::{has_entry_marks, is_only_linked, pin_in, records_in, was_unchecked};
 use crate::Pin;
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -101,6 +101,7 @@ pub fn import<R: Read>(reader: R, options: ImportOptions) -> PinImport<R> {
         done: false,
         report: ImportReport::default(),
         tree: None,
+        unchecked: Vec::new(),
     }
 }
 
@@ -122,6 +123,8 @@ pub struct PinImport<R: Read> {
     report: ImportReport,
     /// If set, receives the records of the file tree, one per line.
     pub tree: Option<SpooledTempFile>,
+    /// The CIDs of the [unchecked pins](crate::unchecked_pins) so far, packed, since every line may be one.
+    pub unchecked: Vec<u8>,
 }
 
 impl<R: Read> Iterator for PinImport<R> {
@@ -210,7 +213,7 @@ impl<R: Read> PinImport<R> {
     }
 
     fn pin(&mut self, entry: ListEntry) -> Result<Option<Pin>> {
-        let mut has_marked_entries = false;
+        let (mut has_marked_entries, mut is_unchecked) = (false, false);
         let fields = match entry {
             ListEntry::Bad { why, .. } => return Err(Error::invalid(why)),
             ListEntry::Note { line, text } => {
@@ -235,6 +238,7 @@ impl<R: Read> PinImport<R> {
                         return Ok(None);
                     }
                 }
+                is_unchecked = was_unchecked(&bytes);
                 let unknown = &mut self.report.unknown_fields;
                 fields_of(key, &bytes, |name| {
                     let name: String = name.chars().take(MAX_FIELD).collect();
@@ -247,6 +251,9 @@ impl<R: Read> PinImport<R> {
         let is_plain = fields.get("onlyrequested") != Some(&Value::Bool(true));
         let Some(mut pin) = self.options.pin(fields)? else { return Ok(None) };
         must_be_content(&pin.cid)?;
+        if is_unchecked {
+            self.unchecked.extend(pin.cid.to_bytes());
+        }
         // Added entries bring that mark themselves, and their copies must not get it.
         if has_marked_entries && !is_plain && pin.requests.is_empty() {
             pin.set_mark(pin.private_mark());
@@ -373,7 +380,8 @@ const FIELDS: [&str; 20] = [
     "onlyrequested",
 ];
 /// Fields that do not affect the stored pin.
-const IGNORED: [&str; 6] = ["userallocations", "tree", "wasdirect", "lacksentries", "withheld", "entrymarks"];
+const IGNORED: [&str; 7] =
+    ["userallocations", "tree", "wasdirect", "lacksentries", "withheld", "entrymarks", "unchecked"];
 
 /// The fields of every version; all but the CID may be missing or `null`.
 #[derive(Deserialize)]

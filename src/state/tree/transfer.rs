@@ -11,7 +11,7 @@ use super::{
     Viewer, LINKED, REMOVED, ROOT,
 };
 use crate::upper_pins::UpperScope;
-use crate::{mark_in, Pin, PinMode, PinReader};
+use crate::{mark_in, unchecked_pins, Pin, PinMode, PinReader};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -248,6 +248,9 @@ struct ExportedPin {
     /// Its entries bring public marks of their own.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     entry_marks: bool,
+    /// It has yet to be [searched for private files](unchecked_pins).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    unchecked: bool,
 }
 
 /// A pin as a line of an export. An added entry brings its own expiry.
@@ -269,6 +272,7 @@ fn exported(pin: &Pin) -> ExportedPin {
         lacks_entries: false,
         withheld: false,
         entry_marks: false,
+        unchecked: false,
     }
 }
 
@@ -512,7 +516,8 @@ impl Tree {
                     let (pin, was_direct) = direct_pins::for_export(&tree, pin)?;
                     // This may read all entries of the pin, whose line may be repeated for all of them.
                     let withheld = publicity::is_withheld_by_entries(&pin, &tree)?;
-                    Ok(Some((pin, was_direct, withheld, entry_marks, only_linked)))
+                    let unchecked = unchecked_pins::awaited_by(&tree, &record)?.is_some();
+                    Ok(Some((pin, was_direct, withheld, entry_marks, only_linked, unchecked)))
                 })
                 .transpose()
         };
@@ -521,7 +526,9 @@ impl Tree {
         let has_restores = !self.restores().is_ok_and(|all| all.is_empty());
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
-            let Some((pin, was_direct, withheld, entry_marks, only_linked)) = &last else { return Ok(None) };
+            let Some((pin, was_direct, withheld, entry_marks, only_linked, unchecked)) = &last else {
+                return Ok(None);
+            };
             let exported = exported(pin);
             // The line lacks replaced requests.
             let was_direct = *was_direct && !exported.pin.requests.is_empty();
@@ -532,6 +539,7 @@ impl Tree {
                 lacks_entries,
                 withheld: *withheld,
                 entry_marks: *entry_marks,
+                unchecked: *unchecked,
                 ..exported
             })?;
             if records.peek().is_some() {
@@ -605,6 +613,16 @@ pub fn was_replaced(object: &[u8]) -> bool {
 /// Whether the entries of this pin of an export bring public marks of their own.
 pub fn has_entry_marks(object: &[u8]) -> bool {
     memchr::memmem::find(object, br#""entry_marks":true"#).is_some()
+}
+
+/// Whether this pin of an export had yet to be searched for private files.
+pub fn was_unchecked(object: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Line {
+        unchecked: bool,
+    }
+    memchr::memmem::find(object, b"unchecked").is_some()
+        && serde_json::from_slice(object).is_ok_and(|Line { unchecked }| unchecked)
 }
 
 /// Whether this pin of an export has content that was private or in Removed.

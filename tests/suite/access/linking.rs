@@ -17,10 +17,10 @@ use std::sync::Arc;
 const SECRET: &str = "dear diary";
 const REFUSAL: &str = "belongs to a private folder";
 
-type Block = (Cid, Vec<u8>);
+pub(crate) type Block = (Cid, Vec<u8>);
 
 /// A folder with the one entry `f`.
-fn folder_with(cid: Cid) -> Block {
+pub(crate) fn folder_with(cid: Cid) -> Block {
     let links = vec![PbLink { cid, name: "f".into(), size: 0 }];
     let block = PbNode { links, data: Some(UnixFs::new(DataType::Directory).encode().into()) }.encode();
     (hash::cid_of(1, DAG_PB, &block), block)
@@ -30,7 +30,7 @@ pub(crate) fn inline_folder_with(cid: Cid) -> Cid {
     Cid::new_v1(DAG_PB, Hash::wrap(IDENTITY, &folder_with(cid).1).expect("a short block"))
 }
 
-fn archive(blocks: &[&Block]) -> Vec<u8> {
+pub(crate) fn archive(blocks: &[&Block]) -> Vec<u8> {
     let sections = blocks.iter().flat_map(|(cid, data)| [car::section_head(cid, data.len()), data.clone()]);
     [car::header(&[blocks[0].0])].into_iter().chain(sections).flatten().collect()
 }

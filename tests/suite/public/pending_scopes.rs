@@ -35,7 +35,7 @@ fn is_listed(login: &Login, board: &Peer, cid: &str) -> bool {
 
 /// Three boards, of which the first shares everything. The last is off, and alone has the blocks of a restricted, a removed
 /// and a common folder. Returns their CIDs.
-fn with_board_off() -> (Cluster, Stranger, Login, [String; 3]) {
+pub(super) fn with_board_off() -> (Cluster, Stranger, Login, [String; 3]) {
     let mut lower = Cluster::with(3, |_, config| {
         confine(config);
         open_to_users(config);

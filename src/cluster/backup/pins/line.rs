@@ -10,7 +10,7 @@ use pinfold_base::types::{PinJson, PUBLIC_KEY};
 use pinfold_files::mark_id;
 use pinfold_peer::pins::amend::PROVISIONAL_KEY;
 use pinfold_peer::pins::parts::PART_OF_KEY;
-use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_withheld, WITHHELD};
+use pinfold_state::tree::transfer::{has_entry_marks, lacks_entries, was_unchecked, was_withheld, WITHHELD};
 use pinfold_state::tree::{Lookup as _, RestoreLookup as _, StoredCid};
 use pinfold_state::upper_pins::{UpperClaim, UpperScope};
 use pinfold_state::{transfer, version, Pin, PinMode};
@@ -116,6 +116,10 @@ impl PendingLine {
 
     pub fn lacks_entries(&self) -> bool {
         lacks_entries(&self.text)
+    }
+
+    pub fn was_unchecked(&self) -> bool {
+        was_unchecked(&self.text)
     }
 
     /// The line as `POST /pins` takes it. What it omits stays omitted, so that an existing pin keeps those options.

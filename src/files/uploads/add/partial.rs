@@ -59,8 +59,9 @@ impl UploadImport {
         let (held, lacking) = outline.into_lists().await?;
         self.service.local.catch_up().await?;
         let mut sample = check_rights(caller, roots.to_vec(), lacking).await?;
+        let mut checks = Vec::new();
         for root in roots {
-            caller.check_linked(*root, true).await?;
+            checks.push(caller.note_search(*root, caller.check_linked(*root, true).await?).await?);
         }
         let gaps = self.service.gaps_below(roots).await;
         let Some(report) = self.options.partial.clone() else {
@@ -83,11 +84,12 @@ impl UploadImport {
         let has_options = !asked.name.is_empty()
             || !asked.metadata.is_empty()
             || (asked.replication_min, asked.replication_max) != (0, 0);
-        for root in roots {
+        for (root, check) in roots.iter().zip(checks) {
             if has_options && gaps.iter().all(|(incomplete, _)| incomplete != root) {
                 self.pin(*root).await?;
             } else {
                 self.pin_or_renew(*root).await?;
+                caller.end_check(check).await?;
             }
         }
         if needs_part_pin {
