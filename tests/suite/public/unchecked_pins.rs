@@ -101,14 +101,15 @@ fn a_refused_pin_gives_no_rights_until_a_board_pins_it_too() {
     let (file, diary) = (format!("{cid}/f"), cid_of(1, RAW, SECRET.as_bytes()));
     let inline = crate::access::linking::inline_folder_with(folder.0);
     assert!(!reads(&tim, board, &file) && !reads(&tim, board, &format!("{inline}/f/f")));
-    assert_eq!(Login::remote().status(board.rest(), &link), 503);
+    let visit = || Login::remote().ask(board, &link, "").1;
+    assert!(visit().contains("not been checked yet"));
     assert_withheld(board, &stranger, &diary.to_string(), "the file");
     board.refuses(&["public", &cid], "pin it again");
 
     assert_eq!(tim.ask(board, &format!("DELETE /pins/{cid}"), "").0, 200);
-    assert_eq!((pins(&tim, board, &cid), Login::remote().status(board.rest(), &link)), (403, 503));
+    assert!(pins(&tim, board, &cid) == 403 && visit().contains("not been checked yet"));
     board.does(&["pin", "add", "--public", &cid]);
-    assert!(reads(&tim, board, &file) && Login::remote().status(board.rest(), &link) == 200);
+    assert!(reads(&tim, board, &file) && visit() == SECRET);
     becomes(true, || stranger.gets(&diary.to_string()));
 }
 
