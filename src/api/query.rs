@@ -55,6 +55,7 @@ impl Query {
             spares_entries: false,
             is_from_service: false,
             accepts_fewer: false,
+            keeps_check: false,
             shard_size,
             user_allocations,
             expire_at,

@@ -109,8 +109,8 @@ pub struct Files {
     hides_unpublished: bool,
     /// Whether links are searched even on a board whose Kubo hands any block to whoever asks.
     searches_beside_kubo: bool,
-    /// Whether content that the public network has lately delivered to this board counts as not private.
-    trusts_delivered: bool,
+    /// Whether content that the public network is known to have counts as not private.
+    trusts_outside: bool,
     /// The actor whose recent uploads count, if that is not the caller.
     uploader: Option<u64>,
     /// Whether the caller is restoring, and so may link to the files that restores hide.
@@ -196,7 +196,7 @@ impl FileService {
             is_background: false,
             hides_unpublished: false,
             searches_beside_kubo: false,
-            trusts_delivered: false,
+            trusts_outside: false,
             uploader: None,
             is_restoring: false,
             has_only_list: false,

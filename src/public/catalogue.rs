@@ -66,6 +66,8 @@ pub(super) struct Catalogue {
     /// The graph's block list; `None` once a lookup has found damage.
     blocks: Mutex<Option<Arc<PublicBlocks>>>,
     roots: AtomicUsize,
+    /// The roots that would be served if they were not unchecked.
+    unchecked: AtomicUsize,
     to_announce: AtomicUsize,
     is_built: AtomicBool,
     /// Like `is_built`, but as of the end of the last review, and with the marked folders.
@@ -101,14 +103,18 @@ impl Catalogue {
         let mut graph = Graph::new(folder::RunFolder::open(folder)?, provide);
         let is_loaded = graph.load_checkpoint();
         let blocks = Mutex::new(Some(graph.blocks().clone()));
-        let (keys, incomplete, roots, to_announce, is_built, was_built) = Default::default();
+        let (keys, incomplete, roots, unchecked, to_announce, is_built, was_built) = Default::default();
         let state =
             Mutex::new(ReviewState { graph, incomplete, is_loaded, progress: ReviewProgress::Finished });
-        Ok(Catalogue { keys, state, blocks, roots, to_announce, is_built, was_built, stale })
+        Ok(Catalogue { keys, state, blocks, roots, unchecked, to_announce, is_built, was_built, stale })
     }
 
     pub fn roots(&self) -> usize {
         self.roots.load(Relaxed)
+    }
+
+    pub fn unchecked(&self) -> usize {
+        self.unchecked.load(Relaxed)
     }
 
     /// Includes the keys that are announced already.
@@ -266,15 +272,15 @@ impl PublicNode {
         offers: &mut dyn Iterator<Item = Result<PublicRoot>>,
     ) -> Result<Comparison> {
         let (mut found, mut copied, mut new_folders) = (Comparison::default(), HashSet::new(), Vec::new());
-        let (incomplete, mut unreadable) = (std::mem::take(&mut state.incomplete), None);
+        let (incomplete, mut unreadable, mut unchecked) = (std::mem::take(&mut state.incomplete), None, 0);
         for offer in offers.map_while(|offer| offer.map_err(|error| unreadable = Some(error)).ok()) {
             let PinTask { cid, mode, .. } = offer.content;
             let id = self.catalogue.keys.hash_one((cid, mode, offer.is_folder));
             copied.extend(offer.needs_copy.then_some(id));
             if offer.is_unchecked {
-                if offer.needs_copy {
-                    self.copies.ensure(id, &offer.content);
-                }
+                let is_here = self.node.holds(&cid, mode) == Ok(true)
+                    || offer.needs_copy && self.copies.ensure(id, &offer.content);
+                unchecked += usize::from(is_here);
                 found.awaits_content = true;
                 continue;
             }
@@ -307,6 +313,7 @@ impl PublicNode {
             self.add_root(state, offer, &mut found)?;
         }
         self.copies.retain(&copied);
+        self.catalogue.unchecked.store(unchecked, Relaxed);
         found.failure = found.failure.or(unreadable);
         Ok(found)
     }

@@ -40,6 +40,7 @@ mod link_proof;
 pub mod names;
 mod own_gateway;
 mod probe;
+mod proven_files;
 mod reach;
 mod routers;
 mod saved_state;
@@ -135,7 +136,7 @@ impl PublicNode {
         settings.bootstrap.iter().filter_map(ip_of).for_each(|ip| limiter.allow((ip, 0).into()));
         let stale = Arc::new(Notify::default());
         let (provide, on_damage) = (settings.provide, stale.clone());
-        let (keypair, catalogue, memory, journal, known_peers) = runtime::unblock(move || {
+        let (keypair, catalogue, memory, journal, known_peers, proven) = runtime::unblock(move || {
             let (memory, legacy_records) = saved_state::SavedState::load(&folder);
             (
                 Identity::of_node(&folder),
@@ -143,6 +144,7 @@ impl PublicNode {
                 memory,
                 announce::Journal::load(&folder, legacy_records),
                 known_peers::KnownPeers::load(&folder),
+                proven_files::ProvenFiles::load(&folder),
             )
         })
         .await;
@@ -181,7 +183,7 @@ impl PublicNode {
             is_closed: AtomicBool::new(false),
             tasks: Mutex::default(),
             own_gateway: own_gateway::OwnGateway::default(),
-            link_proofs: link_proof::LinkProofs::new(private_links),
+            link_proofs: link_proof::LinkProofs::new(private_links, proven),
             has_tried_to_enter: AtomicBool::new(false),
             options,
             settings,
@@ -267,6 +269,7 @@ impl PublicNode {
             testing: reach == reach::ReachVerdict::Testing,
             connections,
             roots: self.catalogue.roots(),
+            unchecked: Some(self.catalogue.unchecked()).filter(|count| *count > 0),
             announced: self.announcer.journal.count(Timestamp::now().secs),
             to_announce: self.catalogue.to_announce(),
             announce_capacity,

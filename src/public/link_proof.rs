@@ -2,6 +2,7 @@
 //! to unpublished content counts as fetched only when the public network has delivered the linked blocks too.
 //! Any node without that content would ask for the same blocks. See decision 61.
 
+use crate::proven_files::ProvenFiles;
 use crate::PublicNode;
 use bytes::Bytes;
 use cid::Cid;
@@ -31,11 +32,12 @@ pub(crate) struct LinkProofs {
     hasher: RandomState,
     /// Blocks that have lately come from outside, and need no further proof.
     delivered: Mutex<GenerationalSet>,
+    proven: ProvenFiles,
 }
 
 impl LinkProofs {
-    pub fn new(private: PrivateLinks) -> LinkProofs {
-        LinkProofs { private, hasher: RandomState::new(), delivered: Mutex::default() }
+    pub fn new(private: PrivateLinks, proven: ProvenFiles) -> LinkProofs {
+        LinkProofs { private, hasher: RandomState::new(), delivered: Mutex::default(), proven }
     }
 
     fn fingerprint(&self, cid: &Cid) -> u64 {
@@ -45,12 +47,22 @@ impl LinkProofs {
     fn note_delivered(&self, cid: &Cid) {
         self.delivered.lock().insert(self.fingerprint(cid), REMEMBERED);
     }
+
+    /// Blocking.
+    fn note_proven(&self, cid: Cid) -> Result<()> {
+        (self.private)(vec![cid])?.iter().try_for_each(|cid| self.proven.insert(cid))
+    }
 }
 
 impl PublicNode {
     /// Whether a block has lately come from outside, with any proof that its links needed.
     pub fn has_delivered(&self, cid: &Cid) -> bool {
         self.link_proofs.delivered.lock().contains(self.link_proofs.fingerprint(cid))
+    }
+
+    /// Whether a private file's content is known to be on the public network anyway. Blocking.
+    pub fn is_known_outside(&self, cid: &Cid) -> bool {
+        self.has_delivered(cid) || self.link_proofs.proven.contains(cid) || self.catalogue.contains(cid)
     }
 
     /// The links that need a proof. Blocking.
@@ -104,6 +116,10 @@ impl PublicNode {
             .await?;
         if below.is_empty() {
             self.link_proofs.note_delivered(&cid);
+        }
+        let node = self.clone();
+        if let Err(error) = runtime::unblock(move || node.link_proofs.note_proven(cid)).await {
+            log::warn!(target: "public", "a pin with a copy of a private file may stay unchecked: {error}");
         }
         Ok(below)
     }

@@ -50,9 +50,12 @@ pub fn page(state: &impl Lookup, after: Option<&Cid>, limit: usize) -> Result<Ve
 
 /// Whether a record would open all of its content, to users or to the visitors of a link.
 pub fn opens_content(state: &Tree, pin: &Pin) -> Result<bool> {
-    Ok(pin.mode == PinMode::Recursive
-        && (pin.has_open_claim()
-            || state.any_user(&pin.cid, |path| Ok(matches!(path.node.body, EntryKind::Pinned { .. })))?))
+    Ok(pin.mode == PinMode::Recursive && (pin.has_open_claim() || has_link(state, &pin.cid)?))
+}
+
+/// Whether a share link was made to this CID, rather than to a path.
+pub fn has_link(state: &Tree, cid: &Cid) -> Result<bool> {
+    state.any_user(cid, |path| Ok(matches!(path.node.body, EntryKind::Pinned { .. })))
 }
 
 /// The search that a record is waiting for, if any.

@@ -66,6 +66,9 @@ pub struct PublicStatus {
     pub offline: Option<String>,
     /// Pins and folders that are being served.
     pub roots: usize,
+    /// Public pins that are here, but are not served because they have not passed the search for private files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unchecked: Option<usize>,
     /// CIDs whose closest DHT servers have received a record within the last day.
     pub announced: usize,
     /// CIDs that should be announced. One that is in several folders may count several times.

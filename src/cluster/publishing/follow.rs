@@ -33,6 +33,7 @@ impl PublishingService {
         let was_followed = |pin: &Pin| pin.formerly_followed().is_some_and(|known| known == name);
         match self.local.find(&latest)?.filter(|pin| !was_followed(pin)) {
             None => {
+                self.files.check_followed(latest).await?;
                 self.pins
                     .pin(
                         latest,

@@ -11,15 +11,21 @@ use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_peer::pins::unchecked::PinChecks;
 use pinfold_peer::principal::Principal;
-use pinfold_state::tree::{RestoreLookup as _, StoredCid};
+use pinfold_state::tree::StoredCid;
 use pinfold_state::unchecked_pins::{self, PendingCheck};
 use pinfold_state::Command;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const TICK: Duration = Duration::from_secs(1);
-/// A round reads all rows. The next one waits this many times as long, or ten times more if nothing has happened.
+/// A round reads all rows. The next one waits this many times as long, depending on whether anything has happened.
 const REST: u32 = 10;
+const IDLE_REST: u32 = 1_000;
+/// A search that takes longer starts again beside the others, so that it does not hold them up.
+const QUICK_SEARCH: Duration = Duration::from_secs(2);
+/// Further large pins are tried again after a pause.
+const MAX_LARGE: usize = 10_000;
 /// The wait between rounds if nothing has happened. A copy for the public network arrives unannounced.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 /// Private files may become common, but a pin that keeps failing must not keep a disk from sleeping.
@@ -62,6 +68,25 @@ pub(crate) struct LateChecks {
     seen: (u64, u64),
     /// How long that round took to read the rows.
     reading: Duration,
+    /// The pins that are too large for a quick search. One at a time gets a long one.
+    large: HashSet<Cid>,
+    long_search: Option<LongSearch>,
+}
+
+struct LongSearch {
+    cid: Cid,
+    began: Instant,
+    task: smol::Task<Result<()>>,
+}
+
+impl LongSearch {
+    fn start(files: Files, cid: Cid, check: PendingCheck) -> LongSearch {
+        let task = runtime::spawn(async move {
+            let passed = files.search_copy(cid, &check).await?.then_some((StoredCid(cid), check.index));
+            PinChecks(&files.service.local).end(Vec::from_iter(passed)).await
+        });
+        LongSearch { cid, began: Instant::now(), task }
+    }
 }
 
 impl LateChecks {
@@ -72,6 +97,8 @@ impl LateChecks {
             ages: RowAges { noted: (Instant::now(), service.local.state.applied().index), old_up_to: 0 },
             seen: (0, 0),
             reading: Duration::ZERO,
+            large: HashSet::new(),
+            long_search: None,
         }
     }
 
@@ -80,30 +107,59 @@ impl LateChecks {
         (self.service.local.state.applied().index, self.service.local.tracker().pinned())
     }
 
+    /// Collects the result of the long search, or cancels it if its row has gone.
+    async fn end_long_search(&mut self) -> Result<()> {
+        let tree = self.service.local.tree();
+        self.large.retain(|cid| unchecked_pins::find(&tree, cid) != Ok(None));
+        self.long_search.take_if(|search| !self.large.contains(&search.cid));
+        let Some(search) = self.long_search.take_if(|search| search.task.is_finished()) else {
+            return Ok(());
+        };
+        self.schedule.note(search.cid, false, Instant::now() + search.began.elapsed() * REST);
+        search.task.await
+    }
+
+    /// Returns `None` if the pin is large.
+    async fn search_quickly(
+        &mut self,
+        files: &Files,
+        cid: Cid,
+        check: &PendingCheck,
+    ) -> Option<Result<bool>> {
+        if self.large.contains(&cid) {
+            return None;
+        }
+        let too_slow = async {
+            runtime::sleep(QUICK_SEARCH).await;
+            None
+        };
+        let searched = smol::future::or(async { Some(files.search_copy(cid, check).await) }, too_slow).await;
+        if searched.is_none() && self.large.len() < MAX_LARGE {
+            self.large.insert(cid);
+        } else {
+            self.schedule.note(cid, searched == Some(Ok(true)), Instant::now());
+        }
+        searched
+    }
+
     /// A failure of one pin does not stop the others.
     async fn check_page(&mut self, files: &Files, whole: Vec<(Cid, PendingCheck)>) -> Result<()> {
         let (mut passed, mut committed, mut outcome) = (Vec::new(), Instant::now(), Ok(()));
         for (cid, check) in whole {
-            // The board that has made the pin has searched its links, so this one does even beside Kubo.
-            let maker = Files { searches_beside_kubo: true, ..files.for_late_check(check.by) };
-            if maker.waits_for_restore(&cid)? || !self.schedule.is_due(cid, true, Instant::now()) {
+            // Another board may have been faster.
+            if unchecked_pins::find(&files.tree, &cid)?.as_ref() != Some(&check)
+                || files.waits_for_restore(&cid)?
+                || !self.schedule.is_due(cid, true, Instant::now())
+            {
                 continue;
             }
-            let searched = maker.search_linked(cid, false).await;
-            if maker.waits_for_restore(&cid)? {
-                continue;
-            }
-            self.schedule.note(cid, searched == Ok(true), Instant::now());
-            match searched {
-                Ok(is_complete) => passed.extend(is_complete.then_some((StoredCid(cid), check.index))),
-                Err(error) if error.kind() == Kind::Forbidden => {
-                    log::warn!(target: "cluster", "{}", refusal(&cid))
+            match self.search_quickly(files, cid, &check).await {
+                Some(Ok(has_passed)) => passed.extend(has_passed.then_some((StoredCid(cid), check.index))),
+                Some(Err(error)) => outcome = Err(error),
+                None if self.long_search.is_none() && self.large.contains(&cid) => {
+                    self.long_search = Some(LongSearch::start(files.clone(), cid, check));
                 }
-                Err(error) => {
-                    let error = error.context(format!("cannot search the pin of {cid} for private files"));
-                    log::warn!(target: "cluster", "{error}");
-                    outcome = Err(error);
-                }
+                None => {}
             }
             if committed.elapsed() >= TICK {
                 PinChecks(&self.service.local).end(std::mem::take(&mut passed)).await?;
@@ -122,7 +178,7 @@ impl Worker for LateChecks {
 
     async fn wait(&mut self, _: Option<Round>) {
         let rest = self.reading * REST;
-        let idle_until = Instant::now() + IDLE_PAUSE.max(rest * REST);
+        let idle_until = Instant::now() + IDLE_PAUSE.max(self.reading * IDLE_REST);
         runtime::sleep(rest).await;
         loop {
             runtime::sleep_approximately(TICK).await;
@@ -130,7 +186,7 @@ impl Worker for LateChecks {
             let has_rows = || {
                 !unchecked_pins::page(&self.service.local.tree(), None, 1).is_ok_and(|rows| rows.is_empty())
             };
-            if is_due && has_rows() {
+            if is_due && (self.long_search.is_some() || has_rows()) {
                 return;
             }
         }
@@ -140,12 +196,12 @@ impl Worker for LateChecks {
         (self.seen, self.reading) = (self.progress(), Duration::ZERO);
         let files = self.service.view(Principal::board());
         let local = &files.service.local;
-        if local.check_writable().is_err() || !local.consensus().quorum().is_there() {
+        if !local.consensus().quorum().is_there() {
             return Ok(());
         }
         self.schedule.forget_stale(Instant::now());
         let old_up_to = self.ages.old_up_to(Instant::now(), self.seen.0);
-        let (mut after, mut outcome) = (None, Ok(()));
+        let (mut after, mut outcome) = (None, self.end_long_search().await);
         loop {
             let (reader, began) = (files.clone(), Instant::now());
             let SortedRows { last, whole, mut unclaimed } =
@@ -169,10 +225,17 @@ impl Worker for LateChecks {
 }
 
 impl Files {
-    /// A restore sends blocks before it says whose they are. It can stay unfinished for a week, which must not hold up what
-    /// comes from outside.
-    fn waits_for_restore(&self, root: &Cid) -> Result<bool> {
-        Ok(!self.tree.restores()?.is_empty() && !self.is_delivered(root))
+    /// Returns whether a pin has passed, and logs why not.
+    async fn search_copy(&self, cid: Cid, check: &PendingCheck) -> Result<bool> {
+        match self.search_as_maker(cid, check, false).await {
+            Err(error) if error.kind() == Kind::Forbidden => {
+                log::warn!(target: "cluster", "{}", refusal(&cid));
+                Ok(false)
+            }
+            searched => searched
+                .map_err(|error| error.context(format!("cannot search the pin of {cid} for private files")))
+                .inspect_err(|error| log::warn!(target: "cluster", "{error}")),
+        }
     }
 
     /// Blocks.

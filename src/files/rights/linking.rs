@@ -102,7 +102,7 @@ impl Files {
             || self.tree.any_user(cid, |path| Ok(path.node.size == 0 && path.node.cid() == Some(*cid)));
         Ok((is_unpublished || self.hides_linked_pin(cid)? || self.needs_search(cid)?)
             && !self.has_supplied(cid)
-            && !self.is_delivered(cid)
+            && !self.is_known_outside(cid)
             && !is_empty()?)
     }
 

@@ -1,7 +1,7 @@
 //! A claim whose content could not be searched for private files leaves its CID [unchecked](unchecked_pins), until
 //! [a board with a copy](super::late_checks) has searched it. See decision 61.
 
-use crate::Files;
+use crate::{FileService, Files};
 use cid::Cid;
 use futures::future::BoxFuture;
 use pinfold_base::error::{Error, Kind, Result};
@@ -9,21 +9,34 @@ use pinfold_base::runtime::boxed;
 use pinfold_peer::pins::options::PinOptions;
 use pinfold_peer::pins::unchecked::PinChecks;
 use pinfold_peer::principal::Principal;
-use pinfold_state::tree::{StoredCid, Viewer};
-use pinfold_state::unchecked_pins::{self, PendingCheck};
+use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
+use pinfold_state::unchecked_pins::{self, has_link, PendingCheck};
 use pinfold_state::{Pin, PinMode};
+use std::sync::Arc;
 
-/// A pending check that a new plain pin or request makes needless, because its maker may read all of the content.
+/// The pending check that a caller has found before making a plain pin or a request, and before reading all of its content.
 #[must_use = "pass it to `Files::end_check` once the claim is made"]
 #[derive(Default)]
-pub(crate) struct NeedlessCheck(Option<(StoredCid, u64)>);
+pub(crate) struct EarlierCheck(Option<(Cid, PendingCheck)>);
 
 /// What to tell an admin about a pin that has not passed its check.
 pub(super) fn refusal(cid: &Cid) -> String {
     format!(
-        "the pin of {cid} neither opens nor publishes its content, since that has private files: unpin it, or pin it \
-         again on a board or as their owner"
+        "the pin of {cid} neither opens nor publishes its content, since that has private files: unpin it, or end its \
+         share links and pin it again on a board or as their owner, with --public if it is marked public"
     )
+}
+
+impl FileService {
+    /// Call this before pinning the new target of a followed name. Nothing records who has published that.
+    #[boxed]
+    pub async fn check_followed(self: &Arc<Self>, cid: Cid) -> Result<()> {
+        let reader = self.view(Principal::admin(Viewer::Other));
+        if reader.search_linked(cid, false).await == Ok(true) {
+            return Ok(());
+        }
+        reader.ask_for_checks(&[cid]).await
+    }
 }
 
 impl Files {
@@ -40,11 +53,11 @@ impl Files {
 
     /// Call this before a recursive claim is made, with the result of [`Files::check_linked`].
     #[boxed]
-    pub(crate) async fn note_search(&self, cid: Cid, is_complete: bool) -> Result<NeedlessCheck> {
+    pub(crate) async fn note_search(&self, cid: Cid, is_complete: bool) -> Result<EarlierCheck> {
         if is_complete {
-            return Ok(NeedlessCheck(self.pending_check(&cid)?.map(|check| (StoredCid(cid), check.index))));
+            return Ok(EarlierCheck(unchecked_pins::find(&self.tree, &cid)?.map(|check| (cid, check))));
         }
-        self.ask_for_checks(&[cid]).await.map(|()| NeedlessCheck::default())
+        self.ask_for_checks(&[cid]).await.map(|()| EarlierCheck::default())
     }
 
     /// Makes a plain pin or a request with `make`, unless [`Files::check_pinning`] refuses it.
@@ -56,14 +69,23 @@ impl Files {
     ) -> Result<T> {
         let check = match self.check_pinning(cid, options).await? {
             Some(is_complete) => self.note_search(cid, is_complete).await?,
-            None => NeedlessCheck::default(),
+            None => EarlierCheck::default(),
         };
         let made = make.await?;
-        self.end_check(check).await.map(|()| made)
+        self.end_check(check, options).await.map(|()| made)
     }
 
-    pub(crate) async fn end_check(&self, check: NeedlessCheck) -> Result<()> {
-        PinChecks(&self.service.local).end(Vec::from_iter(check.0)).await
+    /// A new claim with these options opens its content anyway, so the check is needless. But the public mark or the link of
+    /// somebody else must not take effect unasked.
+    #[boxed]
+    pub(crate) async fn end_check(&self, check: EarlierCheck, options: &PinOptions) -> Result<()> {
+        let Some((cid, check)) = check.0.filter(|_| !options.keeps_check) else { return Ok(()) };
+        let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
+        let opens_more = pin.mark() == Some(true) && !options.is_public() || has_link(&self.tree, &cid)?;
+        if pin.mode == PinMode::Direct || opens_more && check.by != self.principal.viewer {
+            return Ok(());
+        }
+        PinChecks(&self.service.local).end(vec![(StoredCid(cid), check.index)]).await
     }
 
     /// Has these CIDs searched later, with the viewer's rights.
@@ -83,14 +105,31 @@ impl Files {
         PinChecks(&self.service.local).ask(&Viewer::Other, &cids).await
     }
 
-    /// The view in which content is searched once it has arrived.
-    pub(super) fn for_late_check(&self, by: Viewer) -> Files {
-        Files { trusts_delivered: true, ..self.service.view(Principal::admin(by)) }
+    /// Returns whether an unchecked pin has passed. Fails with [`Kind::Forbidden`] if it has private files.
+    pub(super) async fn search_as_maker(
+        &self,
+        cid: Cid,
+        check: &PendingCheck,
+        asks_boards: bool,
+    ) -> Result<bool> {
+        // The board that has made the pin has searched its links, so this one does even beside Kubo.
+        let maker = self.service.view(Principal::admin(check.by.clone()));
+        let maker = Files { trusts_outside: true, searches_beside_kubo: true, ..maker };
+        Ok(!self.waits_for_restore(&cid)?
+            && maker.search_linked(cid, asks_boards).await?
+            && !self.waits_for_restore(&cid)?)
     }
 
-    /// Whether the public network has lately delivered a block to this board, and so has it anyway.
-    pub(super) fn is_delivered(&self, cid: &Cid) -> bool {
-        self.trusts_delivered && self.service.network.public_node().is_ok_and(|node| node.has_delivered(cid))
+    /// A restore sends blocks before it says whose they are. It can stay unfinished for a week, which must not hold up what
+    /// comes from outside.
+    pub(super) fn waits_for_restore(&self, root: &Cid) -> Result<bool> {
+        let is_delivered = || self.service.network.public_node().is_ok_and(|node| node.has_delivered(root));
+        Ok(!self.tree.restores()?.is_empty() && !is_delivered())
+    }
+
+    /// Whether this view lets a private file pass, because the public network has that content anyway. Blocks.
+    pub(super) fn is_known_outside(&self, cid: &Cid) -> bool {
+        self.trusts_outside && self.service.network.public_node().is_ok_and(|node| node.is_known_outside(cid))
     }
 
     /// Searches content again if blocks were missing before the caller read it.
@@ -99,15 +138,18 @@ impl Files {
         if was_complete {
             return Ok(());
         }
-        Files { trusts_delivered: true, ..self.clone() }.check_linked(cid, true).await.map(drop)
+        Files { trusts_outside: true, ..self.clone() }.check_linked(cid, true).await.map(drop)
     }
 
-    /// Refuses a public mark that would have no effect, because the pin does not pass its check.
+    /// Searches an unchecked pin at once, because somebody wants to publish or share it. Fails if it does not pass.
     #[boxed]
-    pub(super) async fn check_publishable_pin(&self, cid: Cid) -> Result<()> {
+    pub(crate) async fn check_now(&self, cid: Cid) -> Result<()> {
         let Some(check) = self.pending_check(&cid)? else { return Ok(()) };
-        match self.for_late_check(check.by).search_linked(cid, true).await {
+        self.service.local.catch_up().await?;
+        match self.search_as_maker(cid, &check, true).await {
+            Ok(true) => PinChecks(&self.service.local).end(vec![(StoredCid(cid), check.index)]).await,
             Err(error) if error.kind() == Kind::Forbidden => Err(Error::forbidden(refusal(&cid))),
+            // A board that gets all of the content tries again.
             _ => Ok(()),
         }
     }

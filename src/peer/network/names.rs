@@ -205,8 +205,7 @@ impl PublicNetwork {
         }
     }
 
-    /// Refuses to let a foreign name publish content that only this cluster has. Blocks below the root may still come from
-    /// inside, so the pin will be unchecked.
+    /// Refuses to let a foreign name publish content that only this cluster has.
     #[boxed]
     pub async fn check_publishable(&self, target: &ResolvedPath, cid: Cid) -> Result<()> {
         if !target.is_foreign {
@@ -218,7 +217,11 @@ impl PublicNetwork {
             ))),
             Err(error) if !PROVE.is_unknown(&error) => Err(error),
             _ => Ok(()),
-        }?;
+        }
+    }
+
+    /// Leaves the pin of a foreign name's target unchecked, since blocks below its root may yet come from inside.
+    async fn ask_for_check(&self, cid: Cid) -> Result<()> {
         let tree = self.local.tree();
         let has_private =
             move || Ok::<_, Error>(has_private_files(&tree)? || !hidden_garbage::is_empty(&tree)?);
@@ -251,8 +254,10 @@ impl PublicNetwork {
             }
         }
         let cid = self.descend(&target).await?;
+        options.keeps_check |= target.is_foreign;
         if target.is_foreign && self.local.find(&cid)?.is_none() {
             self.check_publishable(&target, cid).await?;
+            self.ask_for_check(cid).await?;
             options.metadata.entry(PUBLIC_KEY.to_owned()).or_insert_with(|| "true".to_owned());
         }
         Ok(cid)

@@ -172,8 +172,9 @@ impl PinService {
     pub fn options_of(&self, cid: &Cid, wanted: PinOptions) -> Result<PinOptions> {
         let Some(pin) = self.local.find_plain(cid)? else { return Ok(wanted) };
         let known = PinOptions::of(pin);
+        let keeps_check = wanted.keeps_check || known.is_public();
         let name = if wanted.name.is_empty() { known.name } else { wanted.name };
-        Ok(PinOptions { name, mode: wanted.mode, ..known })
+        Ok(PinOptions { name, mode: wanted.mode, keeps_check, ..known })
     }
 
     /// Pins a CID and yields the holders' total block count twice a second, until the pin is held or fails. A

@@ -40,6 +40,8 @@ pub struct PinOptions {
     pub is_from_service: bool,
     /// The holders that a line names are enough for now, however few.
     pub accepts_fewer: bool,
+    /// The caller has not chosen this CID or its public mark, so an [unchecked](super::unchecked) pin stays so.
+    pub keeps_check: bool,
 }
 
 impl PinOptions {
@@ -83,6 +85,7 @@ impl PinOptions {
             spares_entries: false,
             is_from_service: false,
             accepts_fewer: false,
+            keeps_check: false,
             user_allocations: Vec::new(),
             expire_at: (!expire_at.is_zero()).then_some(expire_at),
             deadline: None,
@@ -112,6 +115,7 @@ impl PinOptions {
             spares_entries: _,
             is_from_service: _,
             accepts_fewer: _,
+            keeps_check: _,
         } = self;
         pin.name.clone_from(name);
         pin.mode = *mode;

@@ -20,7 +20,7 @@ use pinfold_base::types::FOLLOW_KEY;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::replacement::{replaced_pins, ReplacePin, ReplacedClaim, Replacement};
-use pinfold_state::{version, Command, Pin, RequestChange, RequestId};
+use pinfold_state::{unchecked_pins, version, Command, Pin, RequestChange, RequestId};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -226,8 +226,13 @@ impl PinService {
         };
         let (before, after) =
             futures::join!(self.recorded_copies(&old, lagging), self.recorded_copies(&new, lagging));
+        // An unchecked successor is not served yet. Among unchecked versions none waits, or refused ones would pile up.
+        let is_unchecked =
+            |pin| unchecked_pins::awaited_by(&self.local.tree(), pin).map(|check| check.is_some());
+        let awaits_check = is_unchecked(&new)? && !is_unchecked(&old)?;
         // The records do not show an unpin in Kubo, but the status does.
-        if has_arrived(before, after, next.is_some())
+        if !awaits_check
+            && has_arrived(before, after, next.is_some())
             && has_arrived(
                 before,
                 self.placement.copies(&new, &self.status(&new.cid, false).await?),

@@ -19,6 +19,7 @@ impl PinChecks<'_> {
             return Ok(());
         }
         for page in cids.chunks(Command::MAX_BATCH) {
+            self.0.check_writable()?;
             self.commit(UncheckedPinChange::Add(by.clone(), page.iter().copied().map(StoredCid).collect()))
                 .await?;
         }
@@ -35,7 +36,6 @@ impl PinChecks<'_> {
     }
 
     async fn commit(&self, change: UncheckedPinChange) -> Result<()> {
-        self.0.check_writable()?;
         self.0.consensus().propose(Command::UncheckedPin(change)).await.map(drop)
     }
 }

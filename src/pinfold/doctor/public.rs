@@ -29,6 +29,7 @@ pub(super) fn check(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) 
         announce_limited_by,
         announce_behind,
         offline,
+        unchecked,
         ..
     }) = status.filter(|status| status.board.scope != PublicScope::Off)
     else {
@@ -56,6 +57,13 @@ pub(super) fn check(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) 
             own("public --all"),
         ));
     }
+    findings.extend(unchecked.map(|count| {
+        let text = format!(
+            "the search for private files withholds {count} of this board's public pins; the log names those that have \
+             failed it"
+        );
+        Finding::warn("network", text, "")
+    }));
     if daily_upload > 0 && to_announce > announce_capacity {
         let (advice, setting) = match announce_limited_by.as_deref() {
             Some("daily_upload") => (", or allow more traffic", Some("daily_upload=SIZE")),

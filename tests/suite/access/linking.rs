@@ -21,7 +21,13 @@ pub(crate) type Block = (Cid, Vec<u8>);
 
 /// A folder with the one entry `f`.
 pub(crate) fn folder_with(cid: Cid) -> Block {
-    let links = vec![PbLink { cid, name: "f".into(), size: 0 }];
+    folder_with_all(&[cid])
+}
+
+/// A folder with the entries `f`, `ff` and so on.
+pub(crate) fn folder_with_all(cids: &[Cid]) -> Block {
+    let link = |(n, cid): (usize, &Cid)| PbLink { cid: *cid, name: "f".repeat(n + 1).into(), size: 0 };
+    let links = cids.iter().enumerate().map(link).collect();
     let block = PbNode { links, data: Some(UnixFs::new(DataType::Directory).encode().into()) }.encode();
     (hash::cid_of(1, DAG_PB, &block), block)
 }

@@ -4,7 +4,7 @@ use super::computed_folders::pins;
 use super::ended_marks::{assert_withheld, public_board};
 use super::pending_scopes::{record, with_board_off};
 use super::upper_pins::{add_admins, reads};
-use crate::access::linking::{archive, folder_with, Block};
+use crate::access::linking::{archive, folder_with, folder_with_all, Block};
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
@@ -109,7 +109,16 @@ fn a_refused_pin_gives_no_rights_until_a_board_pins_it_too() {
     assert_eq!(tim.ask(board, &format!("DELETE /pins/{cid}"), "").0, 200);
     assert!(pins(&tim, board, &cid) == 403 && visit().contains("not been checked yet"));
     board.does(&["pin", "add", "--public", &cid]);
-    assert!(reads(&tim, board, &file) && visit() == SECRET);
+    assert!(visit().contains("not been checked yet"), "the link was not the board's");
+    let links = board.json("GET", "/links");
+    board.does(&["share", "rm", links[0]["id"].as_str().expect("an id")]);
+    becomes(json!(1), || board.json("GET", "/public")["unchecked"].clone());
+    board.says(&["doctor"], "withholds 1 of");
+    board.does(&["pin", "add", &cid]);
+    assert!(is_unchecked(board, &cid), "the public mark need not be the board's");
+
+    board.runs(&format!("pin rm {cid}; pin add --public {cid}"));
+    assert!(reads(&tim, board, &file));
     becomes(true, || stranger.gets(&diary.to_string()));
 }
 
@@ -229,6 +238,63 @@ fn a_site_from_outside_may_have_the_twin_of_a_private_file() {
     assert_eq!(tim.ask(board, &format!("POST /pins/{site}?{options}"), "").0, 200);
     becomes(true, || stranger.gets(&site));
     assert!(reads(&tim, board, &format!("{site}/f")));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_follower_remembers_a_twin_across_a_restart() {
+    let diary: Block = (cid_of(1, RAW, SECRET.as_bytes()), SECRET.into());
+    let late = folder_with(cid_of(1, RAW, b"late"));
+    let folder = folder_with_all(&[diary.0, late.0]);
+    let site = folder.0.to_string();
+    let outside = outside_with(vec![folder, diary, (cid_of(1, RAW, b"late"), "late".into())]);
+    let mut cluster = Cluster::with(2, |n, config| {
+        confine(config);
+        open_to_users(config);
+        set(config, &json!({ "gateways": [outside.url], "public": if n == 1 { "marked" } else { "off" } }));
+        config["cluster"]["follower_mode"] = (n == 1).into();
+    });
+    let board = &cluster.peers[0];
+    let [_, tim] = add_admins(board);
+    private_folder(board);
+    let options =
+        format!("meta-pinfold.public=true&replication=1&user-allocations={}", cluster.peers[1].id());
+    assert_eq!(tim.ask(board, &format!("POST /pins/{site}?{options}"), "").0, 200);
+    let stat = format!("POST /api/v0/block/stat?offline=true&arg={site}");
+    becomes(200, || Login::default().status(cluster.peers[1].proxy(), &stat));
+    cluster.peers[1].stop();
+    cluster.peers[1].start(&["daemon"]);
+    let board = &cluster.peers[0];
+    upload(&Login::default(), board, &late);
+    board.does(&["recover", &site]);
+    becomes(false, || is_unchecked(board, &site));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_name_of_the_cluster_keeps_its_last_good_version_when_it_points_to_a_private_file() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    board.runs("mkdir Ann; access Ann --owner ann");
+    let (folder, cid) = private_folder(board);
+    let first = board.add_bytes("first", "the first version", &["--public", "--wait"]);
+    let publish = |cid: &str| {
+        let call = format!("/api/v0/name/publish?arg=/ipfs/{cid}&key=site&allow-offline=true&resolve=false");
+        let answer = send(board.proxy(), "POST", &call, &[], None).expect("an answer");
+        let published: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+        published["Name"].as_str().unwrap_or_else(|| panic!("{published}")).to_owned()
+    };
+    assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
+    let good = folder_with(first.parse().unwrap());
+    upload(&Login::default(), board, &good);
+    let good = good.0.to_string();
+    board.does(&["pin", "add", "--follow", "--public", "--wait", &format!("/ipns/{}", publish(&good))]);
+    upload(&Login::default(), board, &folder);
+    publish(&cid);
+    await_refusal(board, &cid);
+    board.wait_rounds("replaced-pins", 1);
+    assert_withheld(board, &stranger, &cid, "the new version");
+    assert!(stranger.gets(&good));
 }
 
 #[test]

@@ -89,7 +89,7 @@ impl UploadImport {
                 self.pin(*root).await?;
             } else {
                 self.pin_or_renew(*root).await?;
-                caller.end_check(check).await?;
+                caller.end_check(check, &self.options.pin).await?;
             }
         }
         if needs_part_pin {
