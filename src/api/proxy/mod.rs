@@ -57,6 +57,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::authorization::authorization;
+use pinfold_base::input::content::exact_cid;
 use pinfold_cluster::Cluster;
 use pinfold_config::{reach, HttpListener, IpfsProxyConfig, IpfsSection};
 use pinfold_files::Files;
@@ -294,8 +295,17 @@ impl Proxy {
         {
             files.check_unrestricted().await?;
         }
+        // These calls read nothing of a pin that they only name.
+        let reads_pins = !["/api/v0/pin/ls", "/api/v0/pin/rm", "/api/v0/pin/update"].contains(&path.as_str());
+        let is_read = |pair: &String| {
+            let named = pair.strip_prefix("arg=").map(|arg| arg.strip_prefix("/ipfs/").unwrap_or(arg));
+            reads_pins
+                || !named
+                    .and_then(|cid| exact_cid(cid).ok())
+                    .is_some_and(|cid| files.lists_unchecked_pin(&cid))
+        };
         let texts: Vec<String> =
-            query.split('&').filter_map(|pair| decode(pair, true)).chain([path]).collect();
+            query.split('&').filter_map(|pair| decode(pair, true)).filter(is_read).chain([path]).collect();
         files.ipfs_for(&texts).await.map(drop)
     }
 

@@ -11,7 +11,8 @@ use pinfold_peer::pins::unchecked::PinChecks;
 use pinfold_peer::principal::Principal;
 use pinfold_state::tree::{RestoreLookup as _, StoredCid, Viewer};
 use pinfold_state::unchecked_pins::{self, has_link, PendingCheck};
-use pinfold_state::{Pin, PinMode};
+use pinfold_state::upper_pins::UpperScope;
+use pinfold_state::{version, Pin, PinMode};
 use std::sync::Arc;
 
 /// The pending check that a caller has found before making a plain pin or a request, and before reading all of its content.
@@ -31,11 +32,17 @@ impl FileService {
     /// Call this before pinning the new target of a followed name. Nothing records who has published that.
     #[boxed]
     pub async fn check_followed(self: &Arc<Self>, cid: Cid) -> Result<()> {
-        let reader = self.view(Principal::admin(Viewer::Other));
-        if reader.search_linked(cid, false).await == Ok(true) {
-            return Ok(());
+        let reader = Files { trusts_outside: true, ..self.view(Principal::admin(Viewer::Other)) };
+        // A search finds only what is below its root.
+        if !reader.is_known_outside(&cid) {
+            reader.check_content(cid).await?;
         }
-        reader.ask_for_checks(&[cid]).await
+        let records_checks = self.local.cluster_version() >= version::UNCHECKED_PINS;
+        match reader.search_linked(cid, true).await {
+            Ok(true) => Ok(()),
+            Err(error) if error.kind() == Kind::Forbidden && !records_checks => Err(error),
+            _ => reader.ask_for_checks(&[cid]).await,
+        }
     }
 }
 
@@ -49,6 +56,11 @@ impl Files {
 
     pub(crate) fn pending_check(&self, cid: &Cid) -> Result<Option<PendingCheck>> {
         self.service.local.find(cid)?.map_or(Ok(None), |pin| unchecked_pins::awaited_by(&self.tree, &pin))
+    }
+
+    /// Whether a CID is that of an unchecked pin which the viewer may list, even if they may not read it.
+    pub fn lists_unchecked_pin(&self, cid: &Cid) -> bool {
+        self.pending_check(cid).is_ok_and(|check| check.is_some()) && self.check_cid(cid).is_ok()
     }
 
     /// Call this before a recursive claim is made, with the result of [`Files::check_linked`].
@@ -82,8 +94,21 @@ impl Files {
         let Some((cid, check)) = check.0.filter(|_| !options.keeps_check) else { return Ok(()) };
         let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
         let opens_more = pin.mark() == Some(true) && !options.is_public() || has_link(&self.tree, &cid)?;
-        if pin.mode == PinMode::Direct || opens_more && check.by != self.principal.viewer {
+        // Beside Kubo, the caller's search has read nothing.
+        let has_searched =
+            self.principal.viewer == Viewer::Board || self.service.local.ipfs().embedded().is_some();
+        if !has_searched || pin.mode == PinMode::Direct || opens_more && check.by != self.principal.viewer {
             return Ok(());
+        }
+        // An upper pin outlasts the new claim, so it needs the scope that a search would have given it.
+        if pin.upper_claim().is_some_and(|claim| claim.scope != UpperScope::Hidden) {
+            match self.search_as_maker(cid, &PendingCheck { by: Viewer::Other, ..check }, true).await {
+                Ok(true) => {}
+                Err(error) if error.kind() == Kind::Forbidden => {
+                    self.narrow_upper_claim(cid, UpperScope::Hidden).await?;
+                }
+                _ => return Ok(()),
+            }
         }
         PinChecks(&self.service.local).end(vec![(StoredCid(cid), check.index)]).await
     }

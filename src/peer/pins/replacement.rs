@@ -239,8 +239,8 @@ impl PinService {
                 next.is_some(),
             )
         {
-            // Earlier versions of a followed name would take the gap for an unpin.
-            if old.formerly_followed().is_some() {
+            // Earlier versions of a followed name, or one that waits for a check, would take the gap for an unpin.
+            if old.formerly_followed().is_some() || is_unchecked(&old)? {
                 self.bypass(&old.cid).await?;
             }
             return self.release(claim.id).await.map(|()| None);

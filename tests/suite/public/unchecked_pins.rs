@@ -2,7 +2,7 @@
 
 use super::computed_folders::pins;
 use super::ended_marks::{assert_withheld, public_board};
-use super::pending_scopes::{record, with_board_off};
+use super::pending_scopes::{record, scope, with_board_off};
 use super::upper_pins::{add_admins, reads};
 use crate::access::linking::{archive, folder_with, folder_with_all, Block};
 use crate::support::cluster::{Cluster, Peer};
@@ -153,6 +153,13 @@ fn an_upper_pin_opens_nothing_when_its_block_is_uploaded() {
     complete(board, &folder);
     await_refusal(board, &cid);
     assert!(!reads(&tim, board, &format!("{cid}/f")));
+    let listed = |path: &str| tim.status(board.proxy(), &format!("POST /api/v0/pin/ls?arg={path}"));
+    assert_eq!((listed(&cid), listed(&format!("{cid}/f"))), (200, 403));
+
+    board.does(&["pin", "add", &cid]);
+    assert!(reads(&tim, board, &format!("{cid}/f")));
+    board.does(&["pin", "rm", &cid]);
+    assert!(scope(board, &cid) == "hidden" && !reads(&tim, board, &format!("{cid}/f")));
 }
 
 #[test]
@@ -294,6 +301,37 @@ fn a_name_of_the_cluster_keeps_its_last_good_version_when_it_points_to_a_private
     await_refusal(board, &cid);
     board.wait_rounds("replaced-pins", 1);
     assert_withheld(board, &stranger, &cid, "the new version");
+    assert!(stranger.gets(&good));
+
+    let papers = cluster.local("papers", &[("inner", "inside a folder"), ("other", "another file")]);
+    board.does(&["add", "--cid-version=1", "--into", "Ann", &papers]);
+    let inner = board.does(&["ls", "--cid", "Ann/papers/inner"]);
+    publish(&inner);
+    becomes(true, || board.log().contains(&format!("{inner} belongs to a private folder")));
+    assert!(!board.pinned_cids().contains(&inner));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_last_good_version_outlasts_several_refused_updates() {
+    let (cluster, stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let tim = board.add_user("tim", &["--role", "admin"]);
+    board.runs("mkdir Ann; access Ann --owner ann");
+    let good = board.add_bytes("first", "the first version", &["--no-pin"]);
+    board.does(&["pin", "add", "--public", "--wait", &good]);
+    let letter = folder_with(board.put("Ann/letter", "a letter").parse().unwrap());
+    let mut versions = vec![good.clone()];
+    for block in [private_folder(board).0, letter] {
+        let update = format!("POST /api/v0/pin/update?arg={}&arg={}", versions[versions.len() - 1], block.0);
+        assert_eq!(tim.status(board.proxy(), &update), 200);
+        complete(board, &block);
+        await_refusal(board, &block.0.to_string());
+        versions.push(block.0.to_string());
+    }
+    becomes(true, || board.log().contains(&format!("{} is no longer kept", versions[1])));
+    board.wait_rounds("replaced-pins", 1);
+    assert_withheld(board, &stranger, &versions[2], "the last update");
     assert!(stranger.gets(&good));
 }
 
