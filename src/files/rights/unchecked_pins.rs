@@ -38,9 +38,13 @@ impl FileService {
             reader.check_content(cid).await?;
         }
         let records_checks = self.local.cluster_version() >= version::UNCHECKED_PINS;
+        // Its pin would get a private mark, and pass that on to all later versions.
+        let is_private_folder = reader.is_private_folder(&cid)? || reader.tree.was_private_folder(&cid)?;
         match reader.search_linked(cid, true).await {
             Ok(true) => Ok(()),
-            Err(error) if error.kind() == Kind::Forbidden && !records_checks => Err(error),
+            Err(error) if error.kind() == Kind::Forbidden && (is_private_folder || !records_checks) => {
+                Err(error)
+            }
             _ => reader.ask_for_checks(&[cid]).await,
         }
     }

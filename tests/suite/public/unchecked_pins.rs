@@ -3,7 +3,7 @@
 use super::computed_folders::pins;
 use super::ended_marks::{assert_withheld, public_board};
 use super::pending_scopes::{record, scope, with_board_off};
-use super::upper_pins::{add_admins, reads};
+use super::upper_pins::{add_admins, cid_at, reads};
 use crate::access::linking::{archive, folder_with, folder_with_all, Block};
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
@@ -309,6 +309,33 @@ fn a_name_of_the_cluster_keeps_its_last_good_version_when_it_points_to_a_private
     publish(&inner);
     becomes(true, || board.log().contains(&format!("{inner} belongs to a private folder")));
     assert!(!board.pinned_cids().contains(&inner));
+    let home = cid_at(board, "Ann");
+    publish(&home);
+    becomes(true, || board.log().contains("as it is: this links to content"));
+    assert!(!board.pinned_cids().contains(&home));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_version_waits_for_its_own_successor_when_another_request_leaves_that() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [ann, tim] = add_admins(board);
+    let (_, missing) = private_folder(board);
+    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    for (login, versions) in [(&tim, [&first, &missing]), (&ann, [&missing, &last])] {
+        let mut path = "/pins".to_owned();
+        for cid in versions {
+            let request = json!({ "cid": cid }).to_string();
+            let answer = send(board.pinning(), "POST", &path, &login.0, Some(request.as_bytes())).unwrap();
+            let made: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+            path = format!("/pins/{}", made["requestid"].as_str().expect("an id"));
+        }
+    }
+    let is_released = |cid: &str| board.log().contains(&format!("{cid} is no longer kept"));
+    becomes(true, || is_released(&missing));
+    board.wait_rounds("replaced-pins", 3);
+    assert!(!is_released(&first));
 }
 
 #[test]
