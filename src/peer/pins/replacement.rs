@@ -241,7 +241,7 @@ impl PinService {
         {
             // Earlier versions of a followed name, or one that waits for a check, would take the gap for an unpin.
             let is_last_claim = old.is_only_replaced() && old.requests.len() == 1;
-            if is_last_claim && (old.formerly_followed().is_some() || is_unchecked(&old)?) {
+            if old.formerly_followed().is_some() || is_last_claim && is_unchecked(&old)? {
                 self.bypass(&old.cid).await?;
             }
             return self.release(claim.id).await.map(|()| None);

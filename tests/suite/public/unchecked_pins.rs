@@ -47,6 +47,14 @@ fn private_folder(board: &Peer) -> (Block, String) {
     (folder, cid)
 }
 
+/// Points the name of the key `site` to a CID, and returns that name.
+fn publish(board: &Peer, cid: &str) -> String {
+    let call = format!("/api/v0/name/publish?arg=/ipfs/{cid}&key=site&allow-offline=true&resolve=false");
+    let answer = send(board.proxy(), "POST", &call, &[], None).expect("an answer");
+    let published: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+    published["Name"].as_str().unwrap_or_else(|| panic!("{published}")).to_owned()
+}
+
 fn share(login: &Login, board: &Peer, cid: &str) -> String {
     let link = login.json(board, "POST /links", &json!({ "path": cid }).to_string());
     format!("GET {}/f", link["path"].as_str().expect("an address"))
@@ -285,12 +293,7 @@ fn a_name_of_the_cluster_keeps_its_last_good_version_when_it_points_to_a_private
     board.runs("mkdir Ann; access Ann --owner ann");
     let (folder, cid) = private_folder(board);
     let first = board.add_bytes("first", "the first version", &["--public", "--wait"]);
-    let publish = |cid: &str| {
-        let call = format!("/api/v0/name/publish?arg=/ipfs/{cid}&key=site&allow-offline=true&resolve=false");
-        let answer = send(board.proxy(), "POST", &call, &[], None).expect("an answer");
-        let published: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
-        published["Name"].as_str().unwrap_or_else(|| panic!("{published}")).to_owned()
-    };
+    let publish = |cid: &str| publish(board, cid);
     assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
     let good = folder_with(first.parse().unwrap());
     upload(&Login::default(), board, &good);
@@ -336,6 +339,30 @@ fn a_version_waits_for_its_own_successor_when_another_request_leaves_that() {
     becomes(true, || is_released(&missing));
     board.wait_rounds("replaced-pins", 3);
     assert!(!is_released(&first));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_followed_pin_does_not_wait_for_a_dead_version_that_only_a_request_wants() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    let dead = cid_of(1, RAW, b"dead").to_string();
+    assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
+    board.does(&[
+        "pin",
+        "add",
+        "--follow",
+        "--public",
+        "--wait",
+        &format!("/ipns/{}", publish(board, &first)),
+    ]);
+    publish(board, &dead);
+    becomes(true, || board.pinned_cids().contains(&dead));
+    let request = json!({ "cid": dead }).to_string();
+    assert_eq!(send(board.pinning(), "POST", "/pins", &[], Some(request.as_bytes())).unwrap().status, 202);
+    publish(board, &last);
+    becomes(true, || board.log().contains(&format!("{first} is no longer kept")));
 }
 
 #[test]
