@@ -53,6 +53,12 @@ fn has_arrived(old: CopyCounts, new: CopyCounts, is_superseded: bool) -> bool {
     }
 }
 
+/// The name that one replaced claim of a pin has followed.
+fn name_of_claim(pin: &Pin, claim: RequestId) -> Option<&str> {
+    let request = pin.requests.iter().find(|request| request.id == claim.id)?;
+    request.metadata.get(FOLLOW_KEY).map(String::as_str).filter(|name| !name.is_empty())
+}
+
 /// Where the chains of successors lead from a CID.
 enum ChainEnd {
     /// To no pin that is wanted for its own sake.
@@ -134,6 +140,20 @@ impl PinService {
                 unless_outdated(
                     self.commit_replacement(id.cid, ReplacedClaim::Request(id.id), next, None).await,
                 )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The same if other claims keep that pin: only the earlier versions of the name that `ending` has followed move on.
+    #[boxed]
+    async fn bypass_for_name(&self, ending: &Replacement, name: &str) -> Result<()> {
+        for Replacement { id, successor, .. } in self.waiting_for(ending.id.cid).await? {
+            let is_version =
+                self.local.find(&id.cid)?.is_some_and(|pin| name_of_claim(&pin, id) == Some(name));
+            if is_version && successor == ending.id.cid && id.cid != ending.successor {
+                let claim = ReplacedClaim::Request(id.id);
+                unless_outdated(self.commit_replacement(id.cid, claim, ending.successor, None).await)?;
             }
         }
         Ok(())
@@ -241,8 +261,10 @@ impl PinService {
         {
             // Earlier versions of a followed name, or one that waits for a check, would take the gap for an unpin.
             let is_last_claim = old.is_only_replaced() && old.requests.len() == 1;
-            if old.formerly_followed().is_some() || is_last_claim && is_unchecked(&old)? {
+            if is_last_claim && (old.formerly_followed().is_some() || is_unchecked(&old)?) {
                 self.bypass(&old.cid).await?;
+            } else if let Some(name) = name_of_claim(&old, claim.id) {
+                self.bypass_for_name(claim, name).await?;
             }
             return self.release(claim.id).await.map(|()| None);
         }

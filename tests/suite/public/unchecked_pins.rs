@@ -55,6 +55,21 @@ fn publish(board: &Peer, cid: &str) -> String {
     published["Name"].as_str().unwrap_or_else(|| panic!("{published}")).to_owned()
 }
 
+/// Makes a request of the pinning service for each CID, which replaces the one before.
+fn request_in_turn(login: &Login, board: &Peer, cids: &[&str]) {
+    let mut path = "/pins".to_owned();
+    for cid in cids {
+        let request = json!({ "cid": cid }).to_string();
+        let answer = send(board.pinning(), "POST", &path, &login.0, Some(request.as_bytes())).unwrap();
+        let made: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+        path = format!("/pins/{}", made["requestid"].as_str().expect("an id"));
+    }
+}
+
+fn is_released(board: &Peer, cid: &str) -> bool {
+    board.log().contains(&format!("{cid} is no longer kept"))
+}
+
 fn share(login: &Login, board: &Peer, cid: &str) -> String {
     let link = login.json(board, "POST /links", &json!({ "path": cid }).to_string());
     format!("GET {}/f", link["path"].as_str().expect("an address"))
@@ -326,19 +341,11 @@ fn a_version_waits_for_its_own_successor_when_another_request_leaves_that() {
     let [ann, tim] = add_admins(board);
     let (_, missing) = private_folder(board);
     let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
-    for (login, versions) in [(&tim, [&first, &missing]), (&ann, [&missing, &last])] {
-        let mut path = "/pins".to_owned();
-        for cid in versions {
-            let request = json!({ "cid": cid }).to_string();
-            let answer = send(board.pinning(), "POST", &path, &login.0, Some(request.as_bytes())).unwrap();
-            let made: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
-            path = format!("/pins/{}", made["requestid"].as_str().expect("an id"));
-        }
-    }
-    let is_released = |cid: &str| board.log().contains(&format!("{cid} is no longer kept"));
-    becomes(true, || is_released(&missing));
+    request_in_turn(&tim, board, &[&first, &missing]);
+    request_in_turn(&ann, board, &[&missing, &last]);
+    becomes(true, || is_released(board, &missing));
     board.wait_rounds("replaced-pins", 3);
-    assert!(!is_released(&first));
+    assert!(!is_released(board, &first));
 }
 
 #[test]
@@ -346,7 +353,8 @@ fn a_version_waits_for_its_own_successor_when_another_request_leaves_that() {
 fn a_followed_pin_does_not_wait_for_a_dead_version_that_only_a_request_wants() {
     let (cluster, _stranger) = public_board("--marked");
     let board = &cluster.peers[0];
-    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    let [first, other, last] =
+        ["first", "other", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
     let dead = cid_of(1, RAW, b"dead").to_string();
     assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
     board.does(&[
@@ -359,10 +367,11 @@ fn a_followed_pin_does_not_wait_for_a_dead_version_that_only_a_request_wants() {
     ]);
     publish(board, &dead);
     becomes(true, || board.pinned_cids().contains(&dead));
-    let request = json!({ "cid": dead }).to_string();
-    assert_eq!(send(board.pinning(), "POST", "/pins", &[], Some(request.as_bytes())).unwrap().status, 202);
+    request_in_turn(&Login::default(), board, &[&other, &dead]);
     publish(board, &last);
-    becomes(true, || board.log().contains(&format!("{first} is no longer kept")));
+    becomes(true, || is_released(board, &first));
+    board.wait_rounds("replaced-pins", 3);
+    assert!(!is_released(board, &other), "its own successor has not arrived");
 }
 
 #[test]
@@ -383,7 +392,7 @@ fn the_last_good_version_outlasts_several_refused_updates() {
         await_refusal(board, &block.0.to_string());
         versions.push(block.0.to_string());
     }
-    becomes(true, || board.log().contains(&format!("{} is no longer kept", versions[1])));
+    becomes(true, || is_released(board, &versions[1]));
     board.wait_rounds("replaced-pins", 1);
     assert_withheld(board, &stranger, &versions[2], "the last update");
     assert!(stranger.gets(&good));
