@@ -60,7 +60,8 @@ fn request_in_turn(login: &Login, board: &Peer, cids: &[&str]) {
     let mut path = "/pins".to_owned();
     for cid in cids {
         let request = json!({ "cid": cid }).to_string();
-        let answer = send(board.pinning(), "POST", &path, &login.0, Some(request.as_bytes())).unwrap();
+        let answer =
+            send(board.pinning(), "POST", &path, &login.0, Some(request.as_bytes())).expect("an answer");
         let made: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
         path = format!("/pins/{}", made["requestid"].as_str().expect("an id"));
     }
