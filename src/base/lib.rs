@@ -64,7 +64,7 @@ pub use error::{Error, Kind, Result};
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Version and date of this release, for manual pages and for boards without a clock. The date is hard-coded
 /// to keep builds reproducible, and is never later than the release.
-pub const RELEASE: (&str, &str) = ("0.49.0", "2027-01-04");
+pub const RELEASE: (&str, &str) = ("0.49.1", "2027-01-04");
 
 /// The major and minor number of a version such as `0.10.2-rc1`.
 pub fn major_minor(version: &str) -> Option<(u64, u64)> {

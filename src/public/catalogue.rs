@@ -277,10 +277,9 @@ impl PublicNode {
             let PinTask { cid, mode, .. } = offer.content;
             let id = self.catalogue.keys.hash_one((cid, mode, offer.is_folder));
             copied.extend(offer.needs_copy.then_some(id));
+            let has_copy = || offer.needs_copy && self.copies.ensure(id, &offer.content);
             if offer.is_unchecked {
-                let is_here = self.node.holds(&cid, mode) == Ok(true)
-                    || offer.needs_copy && self.copies.ensure(id, &offer.content);
-                unchecked += usize::from(is_here);
+                unchecked += usize::from(self.node.holds(&cid, mode) == Ok(true) || has_copy());
                 found.awaits_content = true;
                 continue;
             }
@@ -290,7 +289,7 @@ impl PublicNode {
                 continue;
             }
             let is_held = self.node.holds(&cid, mode).map_err(|error| found.failure = Some(error));
-            let is_here = is_held == Ok(true) || offer.needs_copy && self.copies.ensure(id, &offer.content);
+            let is_here = is_held == Ok(true) || has_copy();
             found.awaits_content |= !is_here;
             // What was copied before the start is served while that copy is checked.
             let was_copied = !is_here

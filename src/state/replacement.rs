@@ -236,6 +236,12 @@ impl Pin {
             .find_map(|request| request.metadata.get(FOLLOW_KEY))
     }
 
+    /// The name that one of its replaced claims has followed.
+    pub fn followed_by(&self, claim: RequestId) -> Option<&str> {
+        let request = self.requests.iter().find(|request| request.id == claim.id)?;
+        request.metadata.get(FOLLOW_KEY).map(String::as_str).filter(|name| !name.is_empty())
+    }
+
     /// Returns whether a replaced claim had the expiry `from`.
     pub(super) fn move_replaced_expiry(&mut self, from: i64, to: i64) -> bool {
         let mut has_moved = false;

@@ -204,6 +204,7 @@ mod public {
     pub mod restoring;
     mod saved_marks;
     mod saved_settings;
+    mod shared_versions;
     mod unchecked_pins;
     mod upper_pins;
     mod withheld_lines;

@@ -33,6 +33,8 @@ fn unpin_answer((pin, unpinned): (Pin, Option<UnpinOutcome>), frees: Vec<String>
         #[serde(skip_serializing_if = "Vec::is_empty")]
         frees: Vec<String>,
     }
+    // The old versions go on waiting for content that another claim keeps.
+    let frees = if unpinned.as_ref().is_some_and(|outcome| outcome.still_kept) { Vec::new() } else { frees };
     answer(&Answer { pin: pin.to_json(), unpinned, frees })
 }
 

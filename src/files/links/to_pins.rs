@@ -68,7 +68,7 @@ impl Files {
             return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
         };
         self.check_deepening(&pin).await?;
-        self.check_now(cid).await?;
+        self.search_unchecked(cid).await?;
         let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
         let made = self.service.local.corrected_time().await.trunc();
         let link = ShareLink {

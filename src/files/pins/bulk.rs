@@ -744,8 +744,7 @@ impl ImportSummary {
 
 impl CheckedBatch {
     fn cids(&self) -> impl Iterator<Item = &Cid> {
-        let pins = self.ready.iter().chain(self.shrinking.iter().map(|shrinking| &shrinking.ready));
-        pins.map(|ready| &ready.pin.cid).chain(self.repins.iter().map(|(_, cid, _)| cid))
+        self.pins().map(|ready| &ready.pin.cid).chain(self.repins.iter().map(|(_, cid, _)| cid))
     }
 }
 

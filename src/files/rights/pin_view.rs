@@ -147,15 +147,11 @@ impl PinView {
             return Ok(Vec::new());
         }
         let mut freed = std::collections::BTreeSet::new();
-        let waiting = self.reading().waiting_for(cid).await?;
-        for claim in &waiting {
-            let old = self.find(&claim.id.cid)?.filter(|old| {
-                old.is_only_replaced()
-                    && old.replacements().all(|claim| waiting.contains(&claim))
-                    && old.formerly_followed().is_none()
-                    && self.0.tree.any_user(&old.cid, |path| {
-                        Ok(path.is_promised() && old.replacements().all(|claim| !claim.is_hidden))
-                    }) != Ok(true)
+        for old in self.reading().abandoned_with(cid).await? {
+            let old = self.find(&old)?.filter(|old| {
+                self.0.tree.any_user(&old.cid, |path| {
+                    Ok(path.is_promised() && old.replacements().all(|claim| !claim.is_hidden))
+                }) != Ok(true)
             });
             freed.extend(old.map(|old| old.cid.to_string()));
         }

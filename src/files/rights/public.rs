@@ -240,7 +240,7 @@ impl Files {
             self.check_linked(cid, true).await?;
         }
         if public {
-            self.check_now(cid).await?;
+            self.search_unchecked(cid).await?;
         }
         if public
             && self

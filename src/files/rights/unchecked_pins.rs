@@ -172,7 +172,7 @@ impl Files {
 
     /// Searches an unchecked pin at once, because somebody wants to publish or share it. Fails if it does not pass.
     #[boxed]
-    pub(crate) async fn check_now(&self, cid: Cid) -> Result<()> {
+    pub(crate) async fn search_unchecked(&self, cid: Cid) -> Result<()> {
         let Some(check) = self.pending_check(&cid)? else { return Ok(()) };
         self.service.local.catch_up().await?;
         match self.search_as_maker(cid, &check, true).await {

@@ -5,6 +5,7 @@
 
 use super::unfetched::PinPast;
 use super::PinService;
+use crate::network::follow::followed;
 use crate::placement::copies::{CopyCounts, CopyVerdict};
 use crate::rpc::Handlers;
 use crate::timers::Timers;
@@ -53,17 +54,20 @@ fn has_arrived(old: CopyCounts, new: CopyCounts, is_superseded: bool) -> bool {
     }
 }
 
-/// The name that one replaced claim of a pin has followed.
-fn name_of_claim(pin: &Pin, claim: RequestId) -> Option<&str> {
-    let request = pin.requests.iter().find(|request| request.id == claim.id)?;
-    request.metadata.get(FOLLOW_KEY).map(String::as_str).filter(|name| !name.is_empty())
+/// Whether a name has returned to the version that `claim` keeps for it. Its pin gets a new claim when the name moves on.
+fn follows_again(old: &Pin, claim: &Replacement) -> bool {
+    old.has_own_pin()
+        && !old.is_direct_later()
+        && followed(old).is_some_and(|name| old.followed_by(claim.id) == Some(name))
 }
 
 /// Where the chains of successors lead from a CID.
 enum ChainEnd {
     /// To no pin that is wanted for its own sake.
     Nowhere,
-    /// To such a pin, by this next version. `None` if the CID is one itself, or in doubt.
+    /// The same, but through an earlier version of a followed name, which is about to become a pin again.
+    EarlierVersion,
+    /// To a wanted pin, by this next version. `None` if the CID is one itself, or in doubt.
     Wanted(Option<Cid>),
 }
 
@@ -125,6 +129,32 @@ impl PinService {
         Ok(found)
     }
 
+    /// The replaced pins that lose all of their claims if `newest` goes.
+    #[boxed]
+    pub async fn abandoned_with(&self, newest: Cid) -> Result<HashSet<Cid>> {
+        let (waiting, mut abandoned) = (self.waiting_for(newest).await?, HashSet::new());
+        for cid in waiting.iter().map(|claim| claim.id.cid) {
+            let only_waits = self.local.find(&cid)?.is_some_and(|old| {
+                old.is_only_replaced()
+                    && old.formerly_followed().is_none()
+                    && old.replacements().all(|claim| waiting.contains(&claim))
+            });
+            abandoned.extend(only_waits.then_some(cid));
+        }
+        // A version that stays keeps those that wait for it.
+        loop {
+            let before = abandoned.len();
+            for claim in waiting.iter().filter(|claim| claim.successor != newest) {
+                if !abandoned.contains(&claim.successor) {
+                    abandoned.remove(&claim.id.cid);
+                }
+            }
+            if abandoned.len() == before {
+                return Ok(abandoned);
+            }
+        }
+    }
+
     /// Before a replaced pin goes, has its own predecessors wait for its successor.
     #[boxed]
     pub(super) async fn bypass(&self, middle: &Cid) -> Result<()> {
@@ -135,8 +165,16 @@ impl PinService {
             ChainEnd::Wanted(Some(next)) => next,
             _ => last.successor,
         };
-        for Replacement { id, successor, .. } in self.waiting_for(*middle).await? {
-            if successor == *middle && id.cid != next {
+        self.redirect_waiting(*middle, next, None).await
+    }
+
+    /// Has the claims that wait for `middle` wait for `next`: all of them, or only the earlier versions of one name.
+    #[boxed]
+    async fn redirect_waiting(&self, middle: Cid, next: Cid, name: Option<&str>) -> Result<()> {
+        for Replacement { id, successor, .. } in self.waiting_for(middle).await? {
+            let is_meant =
+                name.is_none() || self.local.find(&id.cid)?.is_some_and(|pin| pin.followed_by(id) == name);
+            if is_meant && successor == middle && id.cid != next {
                 unless_outdated(
                     self.commit_replacement(id.cid, ReplacedClaim::Request(id.id), next, None).await,
                 )?;
@@ -145,27 +183,18 @@ impl PinService {
         Ok(())
     }
 
-    /// The same if other claims keep that pin: only the earlier versions of the name that `ending` has followed move on.
-    #[boxed]
-    async fn bypass_for_name(&self, ending: &Replacement, name: &str) -> Result<()> {
-        for Replacement { id, successor, .. } in self.waiting_for(ending.id.cid).await? {
-            let is_version =
-                self.local.find(&id.cid)?.is_some_and(|pin| name_of_claim(&pin, id) == Some(name));
-            if is_version && successor == ending.id.cid && id.cid != ending.successor {
-                let claim = ReplacedClaim::Request(id.id);
-                unless_outdated(self.commit_replacement(id.cid, claim, ending.successor, None).await)?;
-            }
-        }
-        Ok(())
-    }
-
     /// Ends a claim whose successor was unpinned. The earlier version of a followed name is listed as a pin,
     /// so it becomes one again.
-    async fn abandon(&self, claim: &Replacement) -> Result<()> {
+    async fn abandon(&self, claim: &Replacement, end: ChainEnd) -> Result<()> {
         let pin =
             self.local.find(&claim.id.cid)?.filter(|pin| pin.replacements().any(|known| known == *claim));
         let Some(pin) = pin else { return Ok(()) };
-        let Some(name) = pin.formerly_followed().cloned() else { return self.release(claim.id).await };
+        let Some(name) = pin.formerly_followed().cloned() else {
+            return match end {
+                ChainEnd::EarlierVersion => Ok(()),
+                _ => self.release(claim.id).await,
+            };
+        };
         // The options come from the claim, even if an upper pin has the record meanwhile.
         let mut pin =
             Pin { requests: Vec::new(), ..Pin { only_requested: true, ..pin }.without_replacements() };
@@ -238,8 +267,12 @@ impl PinService {
             }
             return self.release(claim.id).await.map(|()| None);
         }
-        let ChainEnd::Wanted(next) = self.follow_chain(claim.successor)? else {
-            return self.abandon(claim).await.map(|()| None);
+        if self.local.find(&claim.id.cid)?.is_some_and(|old| follows_again(&old, claim)) {
+            return self.release(claim.id).await.map(|()| None);
+        }
+        let next = match self.follow_chain(claim.successor)? {
+            ChainEnd::Wanted(next) => next,
+            end => return self.abandon(claim, end).await.map(|()| None),
         };
         let Some((old, new)) = self.local.find(&claim.id.cid)?.zip(self.local.find(&claim.successor)?) else {
             return Ok(None);
@@ -263,8 +296,8 @@ impl PinService {
             let is_last_claim = old.is_only_replaced() && old.requests.len() == 1;
             if is_last_claim && (old.formerly_followed().is_some() || is_unchecked(&old)?) {
                 self.bypass(&old.cid).await?;
-            } else if let Some(name) = name_of_claim(&old, claim.id) {
-                self.bypass_for_name(claim, name).await?;
+            } else if let Some(name) = old.followed_by(claim.id) {
+                self.redirect_waiting(old.cid, claim.successor, Some(name)).await?;
             }
             return self.release(claim.id).await.map(|()| None);
         }
@@ -309,12 +342,15 @@ impl PinService {
     fn follow_chain(&self, first: Cid) -> Result<ChainEnd> {
         let (applied, mut open, mut seen) =
             (self.local.state.applied(), VecDeque::from([(first, None)]), HashSet::from([first]));
-        let mut ways = Vec::new();
+        let (mut ways, mut dead_end) = (Vec::new(), ChainEnd::Nowhere);
         while let Some((cid, by)) = open.pop_front() {
             let Some(pin) = self.local.find(&cid)? else { continue };
             if !pin.is_only_replaced() || seen.len() > MAX_VERSIONS {
                 ways.push(by);
                 continue;
+            }
+            if pin.formerly_followed().is_some() {
+                dead_end = ChainEnd::EarlierVersion;
             }
             let successors =
                 pin.replacements().map(|claim| claim.successor).filter(|next| seen.insert(*next));
@@ -327,7 +363,7 @@ impl PinService {
         }
         // A chain that has changed meanwhile may only seem broken.
         let is_certain = seen.len() == 1 || applied == self.local.state.applied();
-        Ok(if is_certain { ChainEnd::Nowhere } else { ChainEnd::Wanted(None) })
+        Ok(if is_certain { dead_end } else { ChainEnd::Wanted(None) })
     }
 }
 

@@ -831,7 +831,8 @@ commands! {
         .details(
                 "On a pin that exists, an option that is not given stays as it is; one that is given empty, or as 0, is the \
                  default again: `--name \"\"` takes the name away. Without --expire-in a pin is kept for good, even if it \
-                 was to expire.",
+                 was to expire. In a cluster with private files, a user's pin of content that has yet to arrive is neither \
+                 opened nor published until a board has searched it for those; --wait does not wait for that search.",
         ) => {
         replication: Option<i32> = Flag::value("replication", &["r"], "N", "number of copies: sets both --rmin and \
             --rmax").or("0"),

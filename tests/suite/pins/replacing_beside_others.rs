@@ -297,6 +297,34 @@ fn an_unpin_names_no_version_that_still_waits_for_another() {
 }
 
 #[test]
+fn an_unpin_names_only_the_versions_after_the_last_that_is_still_wanted() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    let frees = |n| board.json("DELETE", &format!("/pins/{}", cid_of(n)))["frees"].take();
+    provide(board, 1);
+    pin(board, &cid_of(2), &[]);
+    request(board, &request(board, &request(board, "", 1), 2), 3);
+    assert_eq!(frees(3), Value::Null);
+    becomes(true, || board.log().contains(&format!("{} is no longer kept", cid_of(2))));
+    wait_kept(board, &[1, 2]);
+    assert_eq!(frees(2), json!([cid_of(1)]));
+    wait_kept(board, &[]);
+}
+
+#[test]
+fn an_unpin_names_no_version_while_a_share_link_keeps_its_successor() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    provide(board, 1);
+    pin(board, &cid_of(1), &[]);
+    update(board, &cid_of(1), 2);
+    board.does(&["share", &cid_of(2)]);
+    assert_eq!(board.json("DELETE", &format!("/pins/{}", cid_of(2)))["frees"], Value::Null);
+    board.wait_rounds("replaced-pins", 1);
+    wait_kept(board, &[1, 2]);
+}
+
+#[test]
 fn ending_the_wait_of_a_plain_pin_spares_the_added_file() {
     let cluster = impatient(1);
     let board = &cluster.peers[0];

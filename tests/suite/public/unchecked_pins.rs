@@ -3,6 +3,7 @@
 use super::computed_folders::pins;
 use super::ended_marks::{assert_withheld, public_board};
 use super::pending_scopes::{record, scope, with_board_off};
+use super::shared_versions::{is_released, publish};
 use super::upper_pins::{add_admins, cid_at, reads};
 use crate::access::linking::{archive, folder_with, folder_with_all, Block};
 use crate::support::cluster::{Cluster, Peer};
@@ -28,7 +29,7 @@ fn await_refusal(board: &Peer, cid: &str) {
     becomes(true, || board.log().contains(&format!("the pin of {cid} neither opens")));
 }
 
-fn upload(login: &Login, board: &Peer, block: &Block) {
+pub(super) fn upload(login: &Login, board: &Peer, block: &Block) {
     assert_eq!(login.post_file(board, "/api/v0/dag/import?pin-roots=false", &archive(&[block])).status, 200);
 }
 
@@ -40,35 +41,11 @@ fn complete(board: &Peer, block: &Block) {
 }
 
 /// Writes a private file, and returns the block of a folder with that file, which the board lacks.
-fn private_folder(board: &Peer) -> (Block, String) {
+pub(super) fn private_folder(board: &Peer) -> (Block, String) {
     let file = board.add_bytes("diary", SECRET, &["--cid-version=1", "--wait", "--into", "Ann"]);
     let folder = folder_with(file.parse().expect("a CID"));
     let cid = folder.0.to_string();
     (folder, cid)
-}
-
-/// Points the name of the key `site` to a CID, and returns that name.
-fn publish(board: &Peer, cid: &str) -> String {
-    let call = format!("/api/v0/name/publish?arg=/ipfs/{cid}&key=site&allow-offline=true&resolve=false");
-    let answer = send(board.proxy(), "POST", &call, &[], None).expect("an answer");
-    let published: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
-    published["Name"].as_str().unwrap_or_else(|| panic!("{published}")).to_owned()
-}
-
-/// Makes a request of the pinning service for each CID, which replaces the one before.
-fn request_in_turn(login: &Login, board: &Peer, cids: &[&str]) {
-    let mut path = "/pins".to_owned();
-    for cid in cids {
-        let request = json!({ "cid": cid }).to_string();
-        let answer =
-            send(board.pinning(), "POST", &path, &login.0, Some(request.as_bytes())).expect("an answer");
-        let made: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
-        path = format!("/pins/{}", made["requestid"].as_str().expect("an id"));
-    }
-}
-
-fn is_released(board: &Peer, cid: &str) -> bool {
-    board.log().contains(&format!("{cid} is no longer kept"))
 }
 
 fn share(login: &Login, board: &Peer, cid: &str) -> String {
@@ -108,6 +85,22 @@ fn no_kind_of_pin_opens_a_folder_that_returns_with_its_board() {
         assert_eq!(tim.status(board.rest(), &format!("GET /ipfs/{cid}?format=car&salvage=true")), 403);
         assert_withheld(board, &stranger, cid, cid);
     }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_copy_into_the_tree_checks_the_block_that_it_has_waited_for() {
+    let (mut cluster, _stranger, tim, [restricted, _, common]) = with_board_off();
+    let proxy = cluster.peers[0].proxy();
+    let statuses = std::thread::scope(|threads| {
+        let copies = [(&restricted, "private"), (&common, "public")].map(|(cid, name)| {
+            let (tim, call) = (&tim, format!("POST /api/v0/files/cp?arg=/ipfs/{cid}&arg=/{name}"));
+            threads.spawn(move || tim.status(proxy, &call))
+        });
+        cluster.peers[2].start(&["daemon"]);
+        copies.map(|copy| copy.join().unwrap())
+    });
+    assert_eq!(statuses, [403, 200]);
 }
 
 #[test]
@@ -332,47 +325,6 @@ fn a_name_of_the_cluster_keeps_its_last_good_version_when_it_points_to_a_private
     publish(&home);
     becomes(true, || board.log().contains("as it is: this links to content"));
     assert!(!board.pinned_cids().contains(&home));
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn a_version_waits_for_its_own_successor_when_another_request_leaves_that() {
-    let cluster = opened();
-    let board = &cluster.peers[0];
-    let [ann, tim] = add_admins(board);
-    let (_, missing) = private_folder(board);
-    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
-    request_in_turn(&tim, board, &[&first, &missing]);
-    request_in_turn(&ann, board, &[&missing, &last]);
-    becomes(true, || is_released(board, &missing));
-    board.wait_rounds("replaced-pins", 3);
-    assert!(!is_released(board, &first));
-}
-
-#[test]
-#[ignore = "slow: CPU time"]
-fn a_followed_pin_does_not_wait_for_a_dead_version_that_only_a_request_wants() {
-    let (cluster, _stranger) = public_board("--marked");
-    let board = &cluster.peers[0];
-    let [first, other, last] =
-        ["first", "other", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
-    let dead = cid_of(1, RAW, b"dead").to_string();
-    assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
-    board.does(&[
-        "pin",
-        "add",
-        "--follow",
-        "--public",
-        "--wait",
-        &format!("/ipns/{}", publish(board, &first)),
-    ]);
-    publish(board, &dead);
-    becomes(true, || board.pinned_cids().contains(&dead));
-    request_in_turn(&Login::default(), board, &[&other, &dead]);
-    publish(board, &last);
-    becomes(true, || is_released(board, &first));
-    board.wait_rounds("replaced-pins", 3);
-    assert!(!is_released(board, &other), "its own successor has not arrived");
 }
 
 #[test]

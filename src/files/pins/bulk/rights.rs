@@ -102,7 +102,7 @@ impl CheckedBatch {
         self.saved_unchecked = saved.map(|ready| ready.pin.cid).collect();
     }
 
-    fn pins(&self) -> impl Iterator<Item = &ReadyPin> {
+    pub(super) fn pins(&self) -> impl Iterator<Item = &ReadyPin> {
         self.ready.iter().chain(self.shrinking.iter().map(|shrinking| &shrinking.ready))
     }
 }

@@ -1,0 +1,131 @@
+//! Followed names and requests that wait for the same missing version do not change what the other keeps.
+
+use super::ended_marks::public_board;
+use super::unchecked_pins::{private_folder, upload};
+use super::upper_pins::add_admins;
+use crate::access::linking::folder_with;
+use crate::support::cluster::Peer;
+use crate::support::files::becomes;
+use crate::support::http::send;
+use crate::support::logins::{opened, Login};
+use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use serde_json::json;
+
+/// Points the name of the key `site` to a CID, and returns that name.
+pub(super) fn publish(board: &Peer, cid: &str) -> String {
+    let call = format!("/api/v0/name/publish?arg=/ipfs/{cid}&key=site&allow-offline=true&resolve=false");
+    let answer = send(board.proxy(), "POST", &call, &[], None).expect("an answer");
+    let published: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+    published["Name"].as_str().unwrap_or_else(|| panic!("{published}")).to_owned()
+}
+
+/// Makes a request of the pinning service for each CID, which replaces the one before.
+fn request_in_turn(login: &Login, board: &Peer, cids: &[&str]) {
+    let mut path = "/pins".to_owned();
+    for cid in cids {
+        let request = json!({ "cid": cid }).to_string();
+        let answer =
+            send(board.pinning(), "POST", &path, &login.0, Some(request.as_bytes())).expect("an answer");
+        let made: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+        path = format!("/pins/{}", made["requestid"].as_str().expect("an id"));
+    }
+}
+
+pub(super) fn is_released(board: &Peer, cid: &str) -> bool {
+    board.log().contains(&format!("{cid} is no longer kept"))
+}
+
+/// Makes a name for this version, and a public pin that follows it.
+fn follow(board: &Peer, first: &str) {
+    assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
+    let name = format!("/ipns/{}", publish(board, first));
+    board.does(&["pin", "add", "--follow", "--public", "--no-status", &name]);
+}
+
+/// The CID that a pin waits for. It is empty if the pin has not been replaced.
+fn successor_of(board: &Peer, cid: &str) -> Option<String> {
+    board.lines("/allocations?tree=true").iter().find(|pin| pin["cid"] == cid)?;
+    let status = board.json("GET", &format!("/pins/{cid}"));
+    Some(status["metadata"]["pinfold.replaced-by"].as_str().unwrap_or_default().to_owned())
+}
+
+/// Publishes a version, and waits until it has a pin of its own.
+fn move_to(board: &Peer, cid: &str) {
+    publish(board, cid);
+    becomes(Some(String::new()), || successor_of(board, cid));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_version_waits_for_its_own_successor_when_another_request_leaves_that() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [ann, tim] = add_admins(board);
+    let (_, missing) = private_folder(board);
+    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    request_in_turn(&tim, board, &[&first, &missing]);
+    request_in_turn(&ann, board, &[&missing, &last]);
+    becomes(true, || is_released(board, &missing));
+    board.wait_rounds("replaced-pins", 3);
+    assert!(!is_released(board, &first));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_followed_pin_does_not_wait_for_a_dead_version_that_only_a_request_wants() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let [first, other, last] =
+        ["first", "other", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    let dead = cid_of(1, RAW, b"dead").to_string();
+    follow(board, &first);
+    move_to(board, &dead);
+    request_in_turn(&Login::default(), board, &[&other, &dead]);
+    publish(board, &last);
+    becomes(true, || is_released(board, &first));
+    board.wait_rounds("replaced-pins", 3);
+    assert!(!is_released(board, &other), "its own successor has not arrived");
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_version_that_a_name_returns_to_goes_when_the_name_moves_on() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    let dead = cid_of(1, RAW, b"dead").to_string();
+    follow(board, &first);
+    move_to(board, &dead);
+    becomes(Some(dead.clone()), || successor_of(board, &first));
+    request_in_turn(&Login::default(), board, &[&dead]);
+    move_to(board, &first);
+    becomes(true, || is_released(board, &dead));
+    move_to(board, &last);
+    becomes(None, || successor_of(board, &first));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_pin_goes_on_waiting_for_the_version_that_follows_its_name_again() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    // A folder whose file is missing has partly arrived, so nothing is moved past it. Claims are reviewed in the order
+    // of their CIDs, which puts the raw one first.
+    let (old, folder) = (
+        board.add_bytes("old", "old", &["--cid-version=1", "--no-pin"]),
+        folder_with(cid_of(1, RAW, b"late")),
+    );
+    upload(&Login::default(), board, &folder);
+    let (arriving, dead) = (folder.0.to_string(), cid_of(1, RAW, b"dead").to_string());
+    board.does(&["pin", "add", "--wait", &old]);
+    let update = format!("POST /api/v0/pin/update?arg={old}&arg={arriving}");
+    assert_eq!(Login::default().status(board.proxy(), &update), 200);
+    follow(board, &arriving);
+    move_to(board, &dead);
+    becomes(Some(dead.clone()), || successor_of(board, &arriving));
+
+    assert_eq!(board.json("DELETE", &format!("/pins/{dead}"))["frees"], json!(null));
+    becomes(true, || is_released(board, &arriving));
+    board.wait_rounds("replaced-pins", 1);
+    assert_eq!(successor_of(board, &old), Some(arriving));
+}
