@@ -132,6 +132,9 @@ impl PinService {
     /// The replaced pins that lose all of their claims if `newest` goes.
     #[boxed]
     pub async fn abandoned_with(&self, newest: Cid) -> Result<HashSet<Cid>> {
+        if self.version_after(newest)?.is_some() {
+            return Ok(HashSet::new());
+        }
         let (waiting, mut abandoned) = (self.waiting_for(newest).await?, HashSet::new());
         for cid in waiting.iter().map(|claim| claim.id.cid) {
             let only_waits = self.local.find(&cid)?.is_some_and(|old| {
@@ -158,14 +161,23 @@ impl PinService {
     /// Before a replaced pin goes, has its own predecessors wait for its successor.
     #[boxed]
     pub(super) async fn bypass(&self, middle: &Cid) -> Result<()> {
-        let Some(last) = self.local.find(middle)?.and_then(|pin| pin.replacements().last()) else {
-            return Ok(());
-        };
-        let next = match self.follow_chain(*middle)? {
-            ChainEnd::Wanted(Some(next)) => next,
-            _ => last.successor,
-        };
+        let Some(next) = self.version_after(*middle)? else { return Ok(()) };
         self.redirect_waiting(*middle, next, None).await
+    }
+
+    /// A successor of `middle` that would stay without it. A claim does not say which request it comes from, so all
+    /// that wait for `middle` get the same one.
+    fn version_after(&self, middle: Cid) -> Result<Option<Cid>> {
+        if let ChainEnd::Wanted(Some(next)) = self.follow_chain(middle, None)? {
+            return Ok(Some(next));
+        }
+        let claims = Vec::from_iter(self.local.find(&middle)?.iter().flat_map(Pin::replacements));
+        for claim in claims.iter().rev() {
+            if !matches!(self.follow_chain(claim.successor, Some(middle))?, ChainEnd::Nowhere) {
+                return Ok(Some(claim.successor));
+            }
+        }
+        Ok(None)
     }
 
     /// Has the claims that wait for `middle` wait for `next`: all of them, or only the earlier versions of one name.
@@ -270,7 +282,7 @@ impl PinService {
         if self.local.find(&claim.id.cid)?.is_some_and(|old| follows_again(&old, claim)) {
             return self.release(claim.id).await.map(|()| None);
         }
-        let next = match self.follow_chain(claim.successor)? {
+        let next = match self.follow_chain(claim.successor, None)? {
             ChainEnd::Wanted(next) => next,
             end => return self.abandon(claim, end).await.map(|()| None),
         };
@@ -338,8 +350,8 @@ impl PinService {
         Ok(is_confirmed && !Timers(&self.local).is_running(claim.id.cid.into(), date)?)
     }
 
-    /// Chains fork and loop when a pin goes back to an earlier version, so this looks for the shortest.
-    fn follow_chain(&self, first: Cid) -> Result<ChainEnd> {
+    /// Chains fork and loop when a pin goes back to an earlier version, so this looks for the shortest that avoids `without`.
+    fn follow_chain(&self, first: Cid, without: Option<Cid>) -> Result<ChainEnd> {
         let (applied, mut open, mut seen) =
             (self.local.state.applied(), VecDeque::from([(first, None)]), HashSet::from([first]));
         let (mut ways, mut dead_end) = (Vec::new(), ChainEnd::Nowhere);
@@ -352,8 +364,10 @@ impl PinService {
             if pin.formerly_followed().is_some() {
                 dead_end = ChainEnd::EarlierVersion;
             }
-            let successors =
-                pin.replacements().map(|claim| claim.successor).filter(|next| seen.insert(*next));
+            let successors = pin
+                .replacements()
+                .map(|claim| claim.successor)
+                .filter(|next| Some(*next) != without && seen.insert(*next));
             open.extend(successors.map(|next| (next, by.or(Some(next)))));
         }
         if let Some(way) = ways.first() {

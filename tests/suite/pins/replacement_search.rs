@@ -1,13 +1,15 @@
 //! Random versions of one site, of which some arrive late and some never, between kills, collections and restores.
 //! The last complete version is always there, and versions do not pile up. A chain that returns to a dead CID
-//! may keep earlier versions until its newest arrives.
+//! may keep earlier versions until its newest arrives. A second search has several requests that share missing
+//! versions, and checks what the final unpin reports.
 //!
 //! `PINFOLD_SEQUENCES=N` tries N sequences.
 
 use super::dead_pins::{impatient, provide};
-use super::replacing::{arrive, kept, request, survives_a_collection, update, wait_kept};
+use super::replacing::{arrive, kept, named_request, request, survives_a_collection, update, wait_kept};
 use crate::support::cluster::{cid_of, Peer};
 use crate::support::dice::Dice;
+use crate::support::files::becomes;
 
 const STEPS: u64 = 25;
 
@@ -89,5 +91,85 @@ fn the_last_complete_version_stays_and_no_other() {
     let mut dice = Dice::new("replacement_search");
     for sequence in 0..testkit::number("PINFOLD_SEQUENCES").unwrap_or(4) {
         try_sequence(dice.fork(), if sequence % 4 < 2 { 1 } else { 3 }, sequence % 2 == 1);
+    }
+}
+
+/// A request, with its versions since the last one that arrived while it was the newest.
+struct Site {
+    name: String,
+    id: String,
+    versions: Vec<u64>,
+}
+
+impl Site {
+    fn newest(&self) -> u64 {
+        self.versions[self.versions.len() - 1]
+    }
+}
+
+fn try_shared_versions(mut dice: Dice) {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    let mut sites = Vec::from_iter((0..3).map(|first| {
+        let name = format!("site {first}");
+        provide(board, first);
+        let id = named_request(board, &name, "", first);
+        board.wait_status(&cid_of(first), "pinned", 1);
+        Site { name, id, versions: vec![first] }
+    }));
+    let (mut missing, mut arrived) = (vec![3], vec![0, 1, 2]);
+    for step in 4..4 + STEPS {
+        let (chosen, action) = (dice.below(sites.len()), dice.below(6));
+        let newest = sites[chosen].newest();
+        if action < 4 {
+            missing.extend((action == 0).then_some(step));
+            let (site, next) = (&mut sites[chosen], *dice.pick(&missing));
+            eprintln!("{} moves from {newest} to {next}, {}", site.name, cid_of(next));
+            site.id = named_request(board, &site.name, &site.id, next);
+            site.versions.push(next);
+        } else if action == 4 && missing.contains(&newest) {
+            eprintln!("{newest} arrives");
+            arrive(board, newest);
+            board.wait_status(&cid_of(newest), "pinned", 1);
+            missing.retain(|version| *version != newest);
+            missing.push(step);
+            arrived.push(newest);
+            sites
+                .iter_mut()
+                .filter(|site| site.newest() == newest)
+                .for_each(|site| site.versions = vec![newest]);
+        } else {
+            // Long enough for the missing versions to fail, and to be passed over.
+            board.wait_rounds("replaced-pins", 2);
+        }
+        let kept = kept(board);
+        for Site { name, versions, .. } in &sites {
+            let is_there = |version: &u64| arrived.contains(version) && kept.contains(&cid_of(*version));
+            assert!(versions.iter().any(is_there), "{name} has none of {versions:?}");
+        }
+    }
+    let unpinned = dice.pick(&sites).newest();
+    eprintln!("{unpinned} is unpinned");
+    let answer = board.json("DELETE", &format!("/pins/{}", cid_of(unpinned)));
+    let freed =
+        Vec::from_iter(answer["frees"].as_array().into_iter().flatten().filter_map(|cid| cid.as_str()));
+    becomes(None, || kept(board).into_iter().find(|cid| freed.contains(&cid.as_str())));
+    board.wait_rounds("replaced-pins", 1);
+    let kept = kept(board);
+    let is_accounted_for = |version: &u64| {
+        let cid = cid_of(*version);
+        arrived.contains(version) && (*version == unpinned || kept.contains(&cid) || freed.contains(&&*cid))
+    };
+    for Site { name, versions, .. } in &sites {
+        assert!(versions.iter().any(is_accounted_for), "{name} has lost {versions:?} without a word");
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn requests_that_share_missing_versions_keep_their_last_complete_ones() {
+    let mut dice = Dice::new("replacement_search");
+    for _ in 0..testkit::number("PINFOLD_SEQUENCES").unwrap_or(4) {
+        try_shared_versions(dice.fork());
     }
 }

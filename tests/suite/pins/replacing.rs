@@ -15,8 +15,11 @@ pub(super) fn update(board: &Peer, from: &str, to: u64) {
 
 /// Makes a request at the pinning service, in place of `instead_of` unless that is empty. Returns its id.
 pub(super) fn request(board: &Peer, instead_of: &str, n: u64) -> String {
-    let (path, body) =
-        (format!("/pins/{instead_of}"), json!({ "cid": cid_of(n), "name": "site" }).to_string());
+    named_request(board, "site", instead_of, n)
+}
+
+pub(super) fn named_request(board: &Peer, name: &str, instead_of: &str, n: u64) -> String {
+    let (path, body) = (format!("/pins/{instead_of}"), json!({ "cid": cid_of(n), "name": name }).to_string());
     let answer = send(board.pinning(), "POST", path.trim_end_matches('/'), &[], Some(body.as_bytes()))
         .expect("an answer");
     assert_eq!(answer.status, 202, "{}", answer.text());

@@ -1,7 +1,7 @@
 //! Replacing a pin ends or weakens no other claim on the old or the new content.
 
 use super::dead_pins::{impatient, kubo_call, provide};
-use super::replacing::{arrive, request, update, wait_kept};
+use super::replacing::{arrive, named_request, request, update, wait_kept};
 use crate::support::cluster::{cid_of, Peer};
 use crate::support::files::becomes;
 use crate::support::http::send;
@@ -309,6 +309,20 @@ fn an_unpin_names_only_the_versions_after_the_last_that_is_still_wanted() {
     wait_kept(board, &[1, 2]);
     assert_eq!(frees(2), json!([cid_of(1)]));
     wait_kept(board, &[]);
+}
+
+#[test]
+fn an_unpin_names_no_version_that_then_waits_for_a_later_one() {
+    let cluster = impatient(1);
+    let board = &cluster.peers[0];
+    provide(board, 1);
+    pin(board, &cid_of(2), &[]);
+    request(board, &request(board, &request(board, "", 1), 2), 3);
+    // The newest claim on 2 leads only back to it.
+    let other = |instead_of: &str, n| named_request(board, "other", instead_of, n);
+    other(&other(&other("", 2), 4), 2);
+    assert_eq!(board.json("DELETE", &format!("/pins/{}", cid_of(2)))["frees"], Value::Null);
+    wait_kept(board, &[1, 3]);
 }
 
 #[test]

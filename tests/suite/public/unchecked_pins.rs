@@ -92,15 +92,19 @@ fn no_kind_of_pin_opens_a_folder_that_returns_with_its_board() {
 fn a_copy_into_the_tree_checks_the_block_that_it_has_waited_for() {
     let (mut cluster, _stranger, tim, [restricted, _, common]) = with_board_off();
     let proxy = cluster.peers[0].proxy();
-    let statuses = std::thread::scope(|threads| {
-        let copies = [(&restricted, "private"), (&common, "public")].map(|(cid, name)| {
-            let (tim, call) = (&tim, format!("POST /api/v0/files/cp?arg=/ipfs/{cid}&arg=/{name}"));
-            threads.spawn(move || tim.status(proxy, &call))
+    // The first block is read before any search, so the missing one has to be further down.
+    let folders = [restricted, common].map(|inner| folder_with(inner.parse().unwrap()));
+    folders.iter().for_each(|folder| upload(&tim, &cluster.peers[0], folder));
+    let [refused, copied] = std::thread::scope(|threads| {
+        let copies = folders.map(|(cid, _)| {
+            let (tim, call) = (&tim, format!("/api/v0/files/cp?arg=/ipfs/{cid}&arg=/{cid}"));
+            threads.spawn(move || send(proxy, "POST", &call, &tim.0, None).unwrap())
         });
         cluster.peers[2].start(&["daemon"]);
         copies.map(|copy| copy.join().unwrap())
     });
-    assert_eq!(statuses, [403, 200]);
+    assert!(refused.text().contains("links to"), "{} {}", refused.status, refused.text());
+    assert_eq!(copied.status, 200, "{}", copied.text());
 }
 
 #[test]
