@@ -233,7 +233,7 @@ impl Pin {
         self.requests
             .iter()
             .filter(|request| !self.has_own_pin() && request.successor().is_some())
-            .find_map(|request| request.metadata.get(FOLLOW_KEY))
+            .find_map(|request| request.metadata.get(FOLLOW_KEY).filter(|name| !name.is_empty()))
     }
 
     /// The name that one of its replaced claims has followed.

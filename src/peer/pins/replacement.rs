@@ -17,11 +17,11 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::random;
 use pinfold_base::runtime::{self, boxed, Backoff};
-use pinfold_base::types::FOLLOW_KEY;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::replacement::{replaced_pins, ReplacePin, ReplacedClaim, Replacement};
-use pinfold_state::{unchecked_pins, version, Command, Pin, RequestChange, RequestId};
+use pinfold_state::tree::Lookup as _;
+use pinfold_state::{unchecked_pins, version, ClaimShares, Command, Pin, RequestChange, RequestId};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,19 +54,18 @@ fn has_arrived(old: CopyCounts, new: CopyCounts, is_superseded: bool) -> bool {
     }
 }
 
-/// Whether a name has returned to the version that `claim` keeps for it. Its pin gets a new claim when the name moves on.
-fn follows_again(old: &Pin, claim: &Replacement) -> bool {
-    old.has_own_pin()
-        && !old.is_direct_later()
-        && followed(old).is_some_and(|name| old.followed_by(claim.id) == Some(name))
+/// Whether a version has a pin that follows this name. That gets a new claim when the name moves on.
+fn follows(pin: &Pin, name: &str) -> bool {
+    pin.has_own_pin() && !pin.is_direct_later() && followed(pin) == Some(name)
 }
 
 /// Where the chains of successors lead from a CID.
 enum ChainEnd {
     /// To no pin that is wanted for its own sake.
     Nowhere,
-    /// The same, but through an earlier version of a followed name, which is about to become a pin again.
-    EarlierVersion,
+    /// The same, but through a version that will be wanted once its replaced claims have ended. The file tree keeps it, or it
+    /// follows its name again.
+    Lasting,
     /// To a wanted pin, by this next version. `None` if the CID is one itself, or in doubt.
     Wanted(Option<Cid>),
 }
@@ -135,7 +134,8 @@ impl PinService {
         if self.version_after(newest)?.is_some() {
             return Ok(HashSet::new());
         }
-        let (waiting, mut abandoned) = (self.waiting_for(newest).await?, HashSet::new());
+        let waiting = self.waiting_for(newest).await?;
+        let (mut abandoned, mut in_tree) = (HashSet::new(), HashSet::new());
         for cid in waiting.iter().map(|claim| claim.id.cid) {
             let only_waits = self.local.find(&cid)?.is_some_and(|old| {
                 old.is_only_replaced()
@@ -143,12 +143,13 @@ impl PinService {
                     && old.replacements().all(|claim| waiting.contains(&claim))
             });
             abandoned.extend(only_waits.then_some(cid));
+            in_tree.extend(self.local.tree().needs(&cid)?.then_some(cid));
         }
         // A version that stays keeps those that wait for it.
         loop {
             let before = abandoned.len();
             for claim in waiting.iter().filter(|claim| claim.successor != newest) {
-                if !abandoned.contains(&claim.successor) {
+                if !abandoned.contains(&claim.successor) || in_tree.contains(&claim.successor) {
                     abandoned.remove(&claim.id.cid);
                 }
             }
@@ -183,13 +184,15 @@ impl PinService {
     /// Has the claims that wait for `middle` wait for `next`: all of them, or only the earlier versions of one name.
     #[boxed]
     async fn redirect_waiting(&self, middle: Cid, next: Cid, name: Option<&str>) -> Result<()> {
-        for Replacement { id, successor, .. } in self.waiting_for(middle).await? {
-            let is_meant =
-                name.is_none() || self.local.find(&id.cid)?.is_some_and(|pin| pin.followed_by(id) == name);
-            if is_meant && successor == middle && id.cid != next {
-                unless_outdated(
-                    self.commit_replacement(id.cid, ReplacedClaim::Request(id.id), next, None).await,
-                )?;
+        for claim in self.waiting_for(middle).await?.into_iter().filter(|claim| claim.successor == middle) {
+            let RequestId { cid, id } = claim.id;
+            let is_meant = |pin: &Pin| name.is_none() || pin.followed_by(claim.id) == name;
+            let Some(pin) = self.local.find(&cid)?.filter(is_meant) else { continue };
+            if cid != next {
+                unless_outdated(self.commit_replacement(cid, ReplacedClaim::Request(id), next, None).await)?;
+            } else if name.is_some_and(|name| follows(&pin, name)) {
+                // The name has returned to this version.
+                unless_outdated(self.release(claim.id).await)?;
             }
         }
         Ok(())
@@ -201,17 +204,12 @@ impl PinService {
         let pin =
             self.local.find(&claim.id.cid)?.filter(|pin| pin.replacements().any(|known| known == *claim));
         let Some(pin) = pin else { return Ok(()) };
-        let Some(name) = pin.formerly_followed().cloned() else {
-            return match end {
-                ChainEnd::EarlierVersion => Ok(()),
-                _ => self.release(claim.id).await,
-            };
-        };
-        // The options come from the claim, even if an upper pin has the record meanwhile.
-        let mut pin =
-            Pin { requests: Vec::new(), ..Pin { only_requested: true, ..pin }.without_replacements() };
-        pin.metadata.insert(FOLLOW_KEY.to_owned(), name);
-        self.commit(pin).await?;
+        if pin.has_own_pin() || pin.followed_by(claim.id).is_none() {
+            // Two versions that the tree keeps must not wait for each other.
+            let waits = matches!(end, ChainEnd::Lasting) && !self.local.tree().needs(&pin.cid)?;
+            return if waits { Ok(()) } else { self.release(claim.id).await };
+        }
+        self.commit(self.pin_from_claim(pin, claim.id)?).await?;
         match self.release(claim.id).await {
             // Its owner has just unpinned this version too.
             Err(error) if error.kind() == Kind::NotFound => {
@@ -219,6 +217,19 @@ impl PinService {
             }
             released => released,
         }
+    }
+
+    /// The plain pin that a replaced claim has come from. It takes no public mark, name or expiry from the record's other claims.
+    fn pin_from_claim(&self, mut pin: Pin, claim: RequestId) -> Result<Pin> {
+        let mark_of_requests =
+            ClaimShares::of(&self.local.tree(), &pin)?.requests.and_then(|share| share.public);
+        let private_mark = pin.mark().filter(|is_public| !is_public);
+        pin.requests.retain(|request| request.id == claim.id);
+        let mark = pin.replaced_mark().max(mark_of_requests).or(private_mark);
+        // An upper pin may have the record meanwhile.
+        let mut pin = Pin { only_requested: true, ..pin }.without_replacements();
+        pin.set_mark(mark);
+        Ok(pin)
     }
 
     async fn review_replacements(&self, lagging: &[PeerId]) -> Result<()> {
@@ -277,9 +288,6 @@ impl PinService {
             {
                 self.bypass(&claim.id.cid).await?;
             }
-            return self.release(claim.id).await.map(|()| None);
-        }
-        if self.local.find(&claim.id.cid)?.is_some_and(|old| follows_again(&old, claim)) {
             return self.release(claim.id).await.map(|()| None);
         }
         let next = match self.follow_chain(claim.successor, None)? {
@@ -354,16 +362,14 @@ impl PinService {
     fn follow_chain(&self, first: Cid, without: Option<Cid>) -> Result<ChainEnd> {
         let (applied, mut open, mut seen) =
             (self.local.state.applied(), VecDeque::from([(first, None)]), HashSet::from([first]));
-        let (mut ways, mut dead_end) = (Vec::new(), ChainEnd::Nowhere);
+        let (mut ways, mut has_followed) = (Vec::new(), false);
         while let Some((cid, by)) = open.pop_front() {
             let Some(pin) = self.local.find(&cid)? else { continue };
             if !pin.is_only_replaced() || seen.len() > MAX_VERSIONS {
                 ways.push(by);
                 continue;
             }
-            if pin.formerly_followed().is_some() {
-                dead_end = ChainEnd::EarlierVersion;
-            }
+            has_followed |= pin.formerly_followed().is_some();
             let successors = pin
                 .replacements()
                 .map(|claim| claim.successor)
@@ -375,9 +381,13 @@ impl PinService {
             // wait for.
             return Ok(ChainEnd::Wanted(way.filter(|_| ways.iter().all(|other| other == way))));
         }
+        let tree = self.local.tree();
+        let lasts =
+            seen.iter().try_fold(has_followed, |lasts, cid| Ok::<_, Error>(lasts || tree.needs(cid)?))?;
+        let end = if lasts { ChainEnd::Lasting } else { ChainEnd::Nowhere };
         // A chain that has changed meanwhile may only seem broken.
         let is_certain = seen.len() == 1 || applied == self.local.state.applied();
-        Ok(if is_certain { dead_end } else { ChainEnd::Wanted(None) })
+        Ok(if is_certain { end } else { ChainEnd::Wanted(None) })
     }
 }
 

@@ -35,11 +35,12 @@ pub(super) fn is_released(board: &Peer, cid: &str) -> bool {
     board.log().contains(&format!("{cid} is no longer kept"))
 }
 
-/// Makes a name for this version, and a public pin that follows it.
-fn follow(board: &Peer, first: &str) {
+/// Makes a name for this version, and a public pin that follows it. Returns the name.
+fn follow(board: &Peer, first: &str) -> String {
     assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
     let name = format!("/ipns/{}", publish(board, first));
     board.does(&["pin", "add", "--follow", "--public", "--no-status", &name]);
+    name
 }
 
 /// The CID that a pin waits for. It is empty if the pin has not been replaced.
@@ -47,6 +48,22 @@ fn successor_of(board: &Peer, cid: &str) -> Option<String> {
     board.lines("/allocations?tree=true").iter().find(|pin| pin["cid"] == cid)?;
     let status = board.json("GET", &format!("/pins/{cid}"));
     Some(status["metadata"]["pinfold.replaced-by"].as_str().unwrap_or_default().to_owned())
+}
+
+fn update(board: &Peer, old: &str, new: &str) {
+    let call = format!("POST /api/v0/pin/update?arg={old}&arg={new}");
+    assert_eq!(Login::default().status(board.proxy(), &call), 200);
+}
+
+/// Returns a whole pin, its successor and a dead CID. A part of the successor has arrived, so nothing is moved past it.
+/// Claims are reviewed in the order of their CIDs, which puts the whole pin first.
+fn replaced_by_a_part(board: &Peer) -> [String; 3] {
+    let old = board.add_bytes("old", "old", &["--cid-version=1", "--no-pin"]);
+    let folder = folder_with(cid_of(1, RAW, b"late"));
+    upload(&Login::default(), board, &folder);
+    board.does(&["pin", "add", "--wait", &old]);
+    update(board, &old, &folder.0.to_string());
+    [old, folder.0.to_string(), cid_of(1, RAW, b"dead").to_string()]
 }
 
 /// Publishes a version, and waits until it has a pin of its own.
@@ -109,23 +126,78 @@ fn a_version_that_a_name_returns_to_goes_when_the_name_moves_on() {
 fn a_pin_goes_on_waiting_for_the_version_that_follows_its_name_again() {
     let (cluster, _stranger) = public_board("--marked");
     let board = &cluster.peers[0];
-    // A folder whose file is missing has partly arrived, so nothing is moved past it. Claims are reviewed in the order
-    // of their CIDs, which puts the raw one first.
-    let (old, folder) = (
-        board.add_bytes("old", "old", &["--cid-version=1", "--no-pin"]),
-        folder_with(cid_of(1, RAW, b"late")),
-    );
-    upload(&Login::default(), board, &folder);
-    let (arriving, dead) = (folder.0.to_string(), cid_of(1, RAW, b"dead").to_string());
-    board.does(&["pin", "add", "--wait", &old]);
-    let update = format!("POST /api/v0/pin/update?arg={old}&arg={arriving}");
-    assert_eq!(Login::default().status(board.proxy(), &update), 200);
+    let [old, arriving, dead] = replaced_by_a_part(board);
     follow(board, &arriving);
     move_to(board, &dead);
     becomes(Some(dead.clone()), || successor_of(board, &arriving));
+    assert_waits_after_unpin(board, [old, arriving, dead]);
+}
 
+#[test]
+fn a_pin_goes_on_waiting_for_the_version_that_a_share_link_keeps() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [old, arriving, dead] = replaced_by_a_part(board);
+    board.does(&["share", &arriving]);
+    update(board, &arriving, &dead);
+    assert_waits_after_unpin(board, [old, arriving, dead]);
+}
+
+fn assert_waits_after_unpin(board: &Peer, [old, arriving, dead]: [String; 3]) {
     assert_eq!(board.json("DELETE", &format!("/pins/{dead}"))["frees"], json!(null));
     becomes(true, || is_released(board, &arriving));
     board.wait_rounds("replaced-pins", 1);
     assert_eq!(successor_of(board, &old), Some(arriving));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn an_updated_pin_goes_on_waiting_when_its_name_is_followed_again() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    let dead = cid_of(1, RAW, b"dead").to_string();
+    let name = follow(board, &first);
+    update(board, &first, &dead);
+    board.does(&["pin", "add", "--follow", "--no-status", &name]);
+    board.wait_rounds("replaced-pins", 2);
+    move_to(board, &last);
+    becomes(true, || is_released(board, &first));
+    assert_eq!(successor_of(board, &first), Some(dead));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_earlier_version_of_a_name_takes_nothing_from_a_replaced_request() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let first = board.add_bytes("first", "first", &["--no-pin"]);
+    let [dead, other, another] =
+        ["dead", "other", "another"].map(|text| cid_of(1, RAW, text.as_bytes()).to_string());
+    let name = follow(board, &first);
+    board.does(&["pin", "add", "--follow", "--name=site", "--no-status", &name]);
+    board.does(&["private", &first]);
+    let request = |path: &str, name: &str, cid: &str| {
+        let body = json!({ "cid": cid, "name": name, "meta": { "pinfold.public": "true" } }).to_string();
+        let answer = send(board.pinning(), "POST", path, &[], Some(body.as_bytes())).unwrap();
+        let made: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+        format!("/pins/{}", made["requestid"].as_str().unwrap())
+    };
+    let deleted = request(&request("/pins", "one", &first), "one", &other);
+    request(&request("/pins", "two", &first), "two", &another);
+    move_to(board, &dead);
+    becomes(true, || successor_of(board, &first) != Some(String::new()));
+
+    assert_eq!(send(board.pinning(), "DELETE", &deleted, &[], None).unwrap().status, 202);
+    becomes(true, || is_released(board, &first));
+    assert_ne!(successor_of(board, &first), Some(String::new()), "the name has not returned");
+
+    // With no board to look the name up, the pin stays as the review has made it.
+    board.does(&["private"]);
+    board.does(&["pin", "rm", "--no-status", &dead]);
+    becomes(Some(String::new()), || successor_of(board, &first));
+    board.does(&["pin", "rm", "--no-status", &another]);
+    let pin = || board.json("GET", &format!("/allocations/{first}"));
+    becomes(json!("false"), || pin()["metadata"]["pinfold.public"].take());
+    assert_eq!((&pin()["name"], &pin()["metadata"]["pinfold.follow"]), (&json!("site"), &json!(name)));
 }
