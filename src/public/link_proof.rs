@@ -114,12 +114,11 @@ impl PublicNode {
         let below = self
             .find_unproven(if is_chunked { Vec::new() } else { links_in_any_codec(&cid, &block) })
             .await?;
+        // Once the folder above is stored, nothing asks for this proof again, so a failed write fails the fetch.
+        let node = self.clone();
+        runtime::unblock(move || node.link_proofs.note_proven(cid)).await?;
         if below.is_empty() {
             self.link_proofs.note_delivered(&cid);
-        }
-        let node = self.clone();
-        if let Err(error) = runtime::unblock(move || node.link_proofs.note_proven(cid)).await {
-            log::warn!(target: "public", "a pin with a copy of a private file may stay unchecked: {error}");
         }
         Ok(below)
     }

@@ -46,18 +46,19 @@ impl ProvenFiles {
         self.known.lock().contains(fingerprint(cid))
     }
 
-    /// Blocking. After a failed write, the CID is remembered until the board restarts.
+    /// Blocking. After a failed write, the CID is not remembered, so that the next attempt writes it.
     pub fn insert(&self, cid: &Cid) -> Result<()> {
         if self.contains(cid) {
             return Ok(());
         }
-        self.known.lock().insert(fingerprint(cid), REMEMBERED);
         let append = || {
             let mut file = std::fs::File::options().create(true).append(true).open(&self.file)?;
             file.write_all(&fingerprint(cid).to_be_bytes())?;
             file.sync_data()
         };
-        append().context(format!("cannot write {}", self.file.display()))
+        append().context(format!("cannot write {}", self.file.display()))?;
+        self.known.lock().insert(fingerprint(cid), REMEMBERED);
+        Ok(())
     }
 }
 
@@ -76,5 +77,16 @@ mod tests {
         ProvenFiles::load(folder.path()).insert(&later).unwrap();
         let proven = ProvenFiles::load(folder.path());
         assert_eq!([first, torn, later].map(|cid| proven.contains(&cid)), [true, false, true]);
+    }
+
+    #[test]
+    fn a_failed_write_is_repeated() {
+        let (folder, cid) = (tempfile::tempdir().unwrap(), cid_of(1, RAW, b"1"));
+        let proven = ProvenFiles::load(folder.path());
+        std::fs::create_dir(&proven.file).unwrap();
+        assert!(proven.insert(&cid).is_err());
+        std::fs::remove_dir(&proven.file).unwrap();
+        proven.insert(&cid).unwrap();
+        assert!(ProvenFiles::load(folder.path()).contains(&cid));
     }
 }
