@@ -64,8 +64,8 @@ enum ChainEnd {
     /// To no pin that is wanted for its own sake.
     Nowhere,
     /// The same, but through a version that will be wanted once its replaced claims have ended. The file tree keeps it, or it
-    /// follows its name again.
-    Lasting,
+    /// follows its name again. Has the versions on the way.
+    Lasting(HashSet<Cid>),
     /// To a wanted pin, by this next version. `None` if the CID is one itself, or in doubt.
     Wanted(Option<Cid>),
 }
@@ -205,8 +205,13 @@ impl PinService {
             self.local.find(&claim.id.cid)?.filter(|pin| pin.replacements().any(|known| known == *claim));
         let Some(pin) = pin else { return Ok(()) };
         if pin.has_own_pin() || pin.followed_by(claim.id).is_none() {
-            // Two versions that the tree keeps must not wait for each other.
-            let waits = matches!(end, ChainEnd::Lasting) && !self.local.tree().needs(&pin.cid)?;
+            let waits = match end {
+                // Versions that the tree keeps must not wait for each other in a loop.
+                ChainEnd::Lasting(versions) => {
+                    !versions.contains(&pin.cid) || !self.local.tree().needs(&pin.cid)?
+                }
+                _ => false,
+            };
             return if waits { Ok(()) } else { self.release(claim.id).await };
         }
         self.commit(self.pin_from_claim(pin, claim.id)?).await?;
@@ -221,11 +226,11 @@ impl PinService {
 
     /// The plain pin that a replaced claim has come from. It takes no public mark, name or expiry from the record's other claims.
     fn pin_from_claim(&self, mut pin: Pin, claim: RequestId) -> Result<Pin> {
-        let mark_of_requests =
-            ClaimShares::of(&self.local.tree(), &pin)?.requests.and_then(|share| share.public);
-        let private_mark = pin.mark().filter(|is_public| !is_public);
+        // All requests of a CID share the mark of `pinfold public`, which must not pass to the later versions of a name.
+        let shared = ClaimShares::of(&self.local.tree(), &pin)?.requests.and_then(|share| share.public);
+        let is_private = [shared, pin.mark()].contains(&Some(false));
         pin.requests.retain(|request| request.id == claim.id);
-        let mark = pin.replaced_mark().max(mark_of_requests).or(private_mark);
+        let mark = pin.replaced_mark().or(is_private.then_some(false));
         // An upper pin may have the record meanwhile.
         let mut pin = Pin { only_requested: true, ..pin }.without_replacements();
         pin.set_mark(mark);
@@ -384,10 +389,11 @@ impl PinService {
         let tree = self.local.tree();
         let lasts =
             seen.iter().try_fold(has_followed, |lasts, cid| Ok::<_, Error>(lasts || tree.needs(cid)?))?;
-        let end = if lasts { ChainEnd::Lasting } else { ChainEnd::Nowhere };
         // A chain that has changed meanwhile may only seem broken.
-        let is_certain = seen.len() == 1 || applied == self.local.state.applied();
-        Ok(if is_certain { end } else { ChainEnd::Wanted(None) })
+        if seen.len() > 1 && applied != self.local.state.applied() {
+            return Ok(ChainEnd::Wanted(None));
+        }
+        Ok(if lasts { ChainEnd::Lasting(seen) } else { ChainEnd::Nowhere })
     }
 }
 

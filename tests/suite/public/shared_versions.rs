@@ -19,8 +19,8 @@ pub(super) fn publish(board: &Peer, cid: &str) -> String {
     published["Name"].as_str().unwrap_or_else(|| panic!("{published}")).to_owned()
 }
 
-/// Makes a request of the pinning service for each CID, which replaces the one before.
-fn request_in_turn(login: &Login, board: &Peer, cids: &[&str]) {
+/// Makes a request of the pinning service for each CID, which replaces the one before. Returns the path of the last.
+fn request_in_turn(login: &Login, board: &Peer, cids: &[&str]) -> String {
     let mut path = "/pins".to_owned();
     for cid in cids {
         let request = json!({ "cid": cid }).to_string();
@@ -29,6 +29,7 @@ fn request_in_turn(login: &Login, board: &Peer, cids: &[&str]) {
         let made: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
         path = format!("/pins/{}", made["requestid"].as_str().expect("an id"));
     }
+    path
 }
 
 pub(super) fn is_released(board: &Peer, cid: &str) -> bool {
@@ -55,15 +56,21 @@ fn update(board: &Peer, old: &str, new: &str) {
     assert_eq!(Login::default().status(board.proxy(), &call), 200);
 }
 
-/// Returns a whole pin, its successor and a dead CID. A part of the successor has arrived, so nothing is moved past it.
-/// Claims are reviewed in the order of their CIDs, which puts the whole pin first.
+/// Stores a folder without its file. No claim is moved past a version of which a part has arrived.
+fn partly_arrived(board: &Peer, file: &str) -> String {
+    let folder = folder_with(cid_of(1, RAW, file.as_bytes()));
+    upload(&Login::default(), board, &folder);
+    folder.0.to_string()
+}
+
+/// Returns a whole pin, its successor and a dead CID. Claims are reviewed in the order of their CIDs, which puts the whole
+/// pin first.
 fn replaced_by_a_part(board: &Peer) -> [String; 3] {
     let old = board.add_bytes("old", "old", &["--cid-version=1", "--no-pin"]);
-    let folder = folder_with(cid_of(1, RAW, b"late"));
-    upload(&Login::default(), board, &folder);
+    let part = partly_arrived(board, "late");
     board.does(&["pin", "add", "--wait", &old]);
-    update(board, &old, &folder.0.to_string());
-    [old, folder.0.to_string(), cid_of(1, RAW, b"dead").to_string()]
+    update(board, &old, &part);
+    [old, part, cid_of(1, RAW, b"dead").to_string()]
 }
 
 /// Publishes a version, and waits until it has a pin of its own.
@@ -141,6 +148,42 @@ fn a_pin_goes_on_waiting_for_the_version_that_a_share_link_keeps() {
     board.does(&["share", &arriving]);
     update(board, &arriving, &dead);
     assert_waits_after_unpin(board, [old, arriving, dead]);
+}
+
+#[test]
+fn a_pin_with_a_share_link_waits_too_unless_the_versions_only_wait_for_each_other() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [old, arriving, dead] = replaced_by_a_part(board);
+    board.runs(&format!("share {old}; share {arriving}"));
+    update(board, &arriving, &dead);
+    assert_waits_after_unpin(board, [old, arriving, dead]);
+
+    let [one, other] = ["one", "other"].map(|file| partly_arrived(board, file));
+    let id = request_in_turn(&Login::default(), board, &[&one, &other, &one]);
+    board.runs(&format!("share {one}; share {other}"));
+    assert_eq!(send(board.pinning(), "DELETE", &id, &[], None).unwrap().status, 202);
+    becomes(true, || is_released(board, &one) || is_released(board, &other));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_earlier_version_of_a_name_does_not_take_the_mark_of_all_requests() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let first = board.add_bytes("first", "first", &["--no-pin"]);
+    let dead = cid_of(1, RAW, b"dead").to_string();
+    request_in_turn(&Login::default(), board, &[&first]);
+    board.does(&["public", &first]);
+    assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
+    board.does(&["pin", "add", "--follow", "--no-status", &format!("/ipns/{}", publish(board, &first))]);
+    move_to(board, &dead);
+    becomes(Some(dead.clone()), || successor_of(board, &first));
+    let last = board.add_bytes("last", "last", &["--no-pin"]);
+    board.does(&["pin", "rm", "--no-status", &dead]);
+    becomes(true, || is_released(board, &first));
+    move_to(board, &last);
+    assert_eq!(board.json("GET", &format!("/allocations/{last}"))["metadata"]["pinfold.public"], json!(null));
 }
 
 fn assert_waits_after_unpin(board: &Peer, [old, arriving, dead]: [String; 3]) {
