@@ -107,6 +107,18 @@ impl Site {
     }
 }
 
+/// Waits for a whole review that ends no claim.
+fn await_settled_claims(board: &Peer) {
+    let ended = || board.log().matches("is no longer kept").count();
+    loop {
+        let before = ended();
+        board.wait_rounds("replaced-pins", 2);
+        if ended() == before {
+            return;
+        }
+    }
+}
+
 fn try_shared_versions(mut dice: Dice) {
     let cluster = impatient(1);
     let board = &cluster.peers[0];
@@ -148,13 +160,15 @@ fn try_shared_versions(mut dice: Dice) {
             assert!(versions.iter().any(is_there), "{name} has none of {versions:?}");
         }
     }
+    // An unpin does not name a version that another claim is keeping, even if that claim is about to end.
+    await_settled_claims(board);
     let unpinned = dice.pick(&sites).newest();
     eprintln!("{unpinned} is unpinned");
     let answer = board.json("DELETE", &format!("/pins/{}", cid_of(unpinned)));
     let freed =
         Vec::from_iter(answer["frees"].as_array().into_iter().flatten().filter_map(|cid| cid.as_str()));
     becomes(None, || kept(board).into_iter().find(|cid| freed.contains(&cid.as_str())));
-    board.wait_rounds("replaced-pins", 1);
+    await_settled_claims(board);
     let kept = kept(board);
     let is_accounted_for = |version: &u64| {
         let cid = cid_of(*version);
