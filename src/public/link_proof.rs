@@ -116,7 +116,8 @@ impl PublicNode {
             .await?;
         // Once the folder above is stored, nothing asks for this proof again, so a failed write fails the fetch.
         let node = self.clone();
-        runtime::unblock(move || node.link_proofs.note_proven(cid)).await?;
+        runtime::unblock(move || node.link_proofs.note_proven(cid)).await
+            .inspect_err(|error| log::warn!(target: "public", "cannot fetch content that has a copy of a private file: {error}"))?;
         if below.is_empty() {
             self.link_proofs.note_delivered(&cid);
         }

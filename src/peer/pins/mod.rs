@@ -38,6 +38,7 @@ pub mod unfetched;
 pub mod update;
 mod upload_hold;
 mod uploaded_roots;
+mod version_chains;
 pub mod versions;
 mod waiting_pins;
 

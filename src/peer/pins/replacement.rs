@@ -4,6 +4,7 @@
 //! gone.
 
 use super::unfetched::PinPast;
+use super::version_chains::{ChainEnd, MAX_VERSIONS};
 use super::PinService;
 use crate::network::follow::followed;
 use crate::placement::copies::{CopyCounts, CopyVerdict};
@@ -22,7 +23,7 @@ use pinfold_net::rpc::Method;
 use pinfold_state::replacement::{replaced_pins, ReplacePin, ReplacedClaim, Replacement};
 use pinfold_state::tree::Lookup as _;
 use pinfold_state::{unchecked_pins, version, ClaimShares, Command, Pin, RequestChange, RequestId};
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,8 +32,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 /// A review is followed by a pause this many times as long: in any case, and unless a claim changes.
 const REST_FACTORS: [u32; 2] = [3, 100];
 const PAGE: usize = 256;
-/// Most versions that one review drops, or follows in one chain.
-const MAX_VERSIONS: usize = 1_000;
 
 /// Tells the leader that a claim has changed.
 const REVIEW: Method<(), ()> = Method::of_holders("cluster.review_replaced", crate::PEER_TIMEOUT);
@@ -57,17 +56,6 @@ fn has_arrived(old: CopyCounts, new: CopyCounts, is_superseded: bool) -> bool {
 /// Whether a version has a pin that follows this name. That gets a new claim when the name moves on.
 fn follows(pin: &Pin, name: &str) -> bool {
     pin.has_own_pin() && !pin.is_direct_later() && followed(pin) == Some(name)
-}
-
-/// Where the chains of successors lead from a CID.
-enum ChainEnd {
-    /// To no pin that is wanted for its own sake.
-    Nowhere,
-    /// The same, but through a version that will be wanted once its replaced claims have ended. The file tree keeps it, or it
-    /// follows its name again. Has the versions on the way.
-    Lasting(HashSet<Cid>),
-    /// To a wanted pin, by this next version. `None` if the CID is one itself, or in doubt.
-    Wanted(Option<Cid>),
 }
 
 /// A version that no board has.
@@ -114,71 +102,11 @@ impl PinService {
         pages.try_flatten().boxed()
     }
 
-    /// The claims that wait for `newest`, directly or through other versions.
-    #[boxed]
-    pub async fn waiting_for(&self, newest: Cid) -> Result<Vec<Replacement>> {
-        let (mut found, mut seen, mut open) = (Vec::new(), HashSet::from([newest]), HashSet::from([newest]));
-        while !open.is_empty() && found.len() < MAX_VERSIONS {
-            let waiting =
-                self.replacements().try_filter(|claim| std::future::ready(open.contains(&claim.successor)));
-            let waiting: Vec<Replacement> = waiting.take(MAX_VERSIONS).try_collect().await?;
-            open = waiting.iter().map(|claim| claim.id.cid).filter(|cid| seen.insert(*cid)).collect();
-            found.extend(waiting);
-        }
-        Ok(found)
-    }
-
-    /// The replaced pins that lose all of their claims if `newest` goes.
-    #[boxed]
-    pub async fn abandoned_with(&self, newest: Cid) -> Result<HashSet<Cid>> {
-        if self.version_after(newest)?.is_some() {
-            return Ok(HashSet::new());
-        }
-        let waiting = self.waiting_for(newest).await?;
-        let (mut abandoned, mut in_tree) = (HashSet::new(), HashSet::new());
-        for cid in waiting.iter().map(|claim| claim.id.cid) {
-            let only_waits = self.local.find(&cid)?.is_some_and(|old| {
-                old.is_only_replaced()
-                    && old.formerly_followed().is_none()
-                    && old.replacements().all(|claim| waiting.contains(&claim))
-            });
-            abandoned.extend(only_waits.then_some(cid));
-            in_tree.extend(self.local.tree().needs(&cid)?.then_some(cid));
-        }
-        // A version that stays keeps those that wait for it.
-        loop {
-            let before = abandoned.len();
-            for claim in waiting.iter().filter(|claim| claim.successor != newest) {
-                if !abandoned.contains(&claim.successor) || in_tree.contains(&claim.successor) {
-                    abandoned.remove(&claim.id.cid);
-                }
-            }
-            if abandoned.len() == before {
-                return Ok(abandoned);
-            }
-        }
-    }
-
     /// Before a replaced pin goes, has its own predecessors wait for its successor.
     #[boxed]
     pub(super) async fn bypass(&self, middle: &Cid) -> Result<()> {
         let Some(next) = self.version_after(*middle)? else { return Ok(()) };
         self.redirect_waiting(*middle, next, None).await
-    }
-
-    /// A successor of `middle` that would stay without it. A claim does not say which request it comes from, so all
-    /// that wait for `middle` get the same one.
-    fn version_after(&self, middle: Cid) -> Result<Option<Cid>> {
-        if let ChainEnd::Wanted(Some(next)) = self.follow_chain(middle, None)? {
-            return Ok(Some(next));
-        }
-        let claims = Vec::from_iter(self.local.find(&middle)?.iter().flat_map(Pin::replacements));
-        for claim in claims.iter().rev() {
-            if !matches!(self.follow_chain(claim.successor, Some(middle))?, ChainEnd::Nowhere) {
-                return Ok(Some(claim.successor));
-            }
-        }
-        Ok(None)
     }
 
     /// Has the claims that wait for `middle` wait for `next`: all of them, or only the earlier versions of one name.
@@ -240,8 +168,9 @@ impl PinService {
     async fn review_replacements(&self, lagging: &[PeerId]) -> Result<()> {
         let (mut claims, mut useless, mut doubtful) = (self.replacements(), HashMap::new(), Vec::new());
         let ids_of = |pin: &Pin| Vec::from_iter(pin.requests.iter().map(|claim| claim.id));
+        let awaited_by_names = self.awaited_by_names().await?;
         while let Some(claim) = claims.try_next().await? {
-            match unless_outdated(self.review_claim(&claim, lagging).await)? {
+            match unless_outdated(self.review_claim(&claim, lagging, &awaited_by_names).await)? {
                 Some(EmptyVersion::Bypassed(pin)) if useless.len() < MAX_VERSIONS => {
                     useless.insert(pin.cid, ids_of(&pin));
                 }
@@ -284,7 +213,12 @@ impl PinService {
 
     /// Ends a claim, or moves it past a successor that was replaced before it arrived. Returns a version that
     /// may be of no more use.
-    async fn review_claim(&self, claim: &Replacement, lagging: &[PeerId]) -> Result<Option<EmptyVersion>> {
+    async fn review_claim(
+        &self,
+        claim: &Replacement,
+        lagging: &[PeerId],
+        awaited_by_names: &HashSet<Cid>,
+    ) -> Result<Option<EmptyVersion>> {
         if self.has_expired(claim).await? {
             if self
                 .local
@@ -319,7 +253,8 @@ impl PinService {
         {
             // Earlier versions of a followed name, or one that waits for a check, would take the gap for an unpin.
             let is_last_claim = old.is_only_replaced() && old.requests.len() == 1;
-            if is_last_claim && (old.formerly_followed().is_some() || is_unchecked(&old)?) {
+            let is_of_name = old.formerly_followed().is_some() || awaited_by_names.contains(&old.cid);
+            if is_last_claim && (is_of_name || is_unchecked(&old)?) {
                 self.bypass(&old.cid).await?;
             } else if let Some(name) = old.followed_by(claim.id) {
                 self.redirect_waiting(old.cid, claim.successor, Some(name)).await?;
@@ -361,39 +296,6 @@ impl PinService {
         };
         let is_confirmed = self.local.confirmed_time().await.is_ok_and(|now| date <= now.secs);
         Ok(is_confirmed && !Timers(&self.local).is_running(claim.id.cid.into(), date)?)
-    }
-
-    /// Chains fork and loop when a pin goes back to an earlier version, so this looks for the shortest that avoids `without`.
-    fn follow_chain(&self, first: Cid, without: Option<Cid>) -> Result<ChainEnd> {
-        let (applied, mut open, mut seen) =
-            (self.local.state.applied(), VecDeque::from([(first, None)]), HashSet::from([first]));
-        let (mut ways, mut has_followed) = (Vec::new(), false);
-        while let Some((cid, by)) = open.pop_front() {
-            let Some(pin) = self.local.find(&cid)? else { continue };
-            if !pin.is_only_replaced() || seen.len() > MAX_VERSIONS {
-                ways.push(by);
-                continue;
-            }
-            has_followed |= pin.formerly_followed().is_some();
-            let successors = pin
-                .replacements()
-                .map(|claim| claim.successor)
-                .filter(|next| Some(*next) != without && seen.insert(*next));
-            open.extend(successors.map(|next| (next, by.or(Some(next)))));
-        }
-        if let Some(way) = ways.first() {
-            // Several requests shared this version and have moved on to different ones. Any may be the one to
-            // wait for.
-            return Ok(ChainEnd::Wanted(way.filter(|_| ways.iter().all(|other| other == way))));
-        }
-        let tree = self.local.tree();
-        let lasts =
-            seen.iter().try_fold(has_followed, |lasts, cid| Ok::<_, Error>(lasts || tree.needs(cid)?))?;
-        // A chain that has changed meanwhile may only seem broken.
-        if seen.len() > 1 && applied != self.local.state.applied() {
-            return Ok(ChainEnd::Wanted(None));
-        }
-        Ok(if lasts { ChainEnd::Lasting(seen) } else { ChainEnd::Nowhere })
     }
 }
 

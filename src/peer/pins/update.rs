@@ -116,14 +116,22 @@ impl PinService {
     /// A public mark passes on only from the claim that is updated, and only while it is in force.
     fn updated_mark(&self, source: &Pin, target: Option<&Pin>) -> Result<Option<bool>> {
         let tree = self.local.tree();
-        let is_public = match ClaimShares::of(&tree, source)?.pin {
+        let shares = ClaimShares::of(&tree, source)?;
+        let is_public = match shares.pin {
             Some(plain) => plain.public == Some(true),
             None => has_public_claim(source, &tree)?,
         };
         // The successor is recursive too, although one block was asked for.
         let is_deepened = direct_pins::is_deepened(&tree, &source.cid)?;
+        // The record does not show a private mark beside the public one of another claim.
+        let is_private = is_deepened
+            || !is_public
+                && [shares.pin, shares.requests, shares.files]
+                    .into_iter()
+                    .flatten()
+                    .any(|share| share.public == Some(false));
         let mark =
-            live_mark(&tree, source)?.filter(|mark| is_public || !mark).or(is_deepened.then_some(false));
+            live_mark(&tree, source)?.filter(|mark| is_public || !mark).or(is_private.then_some(false));
         let Some(target) = target.filter(|_| mark.is_some()) else { return Ok(mark) };
         let own = live_mark(&tree, target)?;
         let has_own = own.is_some() || mark == Some(true) && !tree.shows(target, &Viewer::Other)?;

@@ -244,3 +244,30 @@ fn the_earlier_version_of_a_name_takes_nothing_from_a_replaced_request() {
     becomes(json!("false"), || pin()["metadata"]["pinfold.public"].take());
     assert_eq!((&pin()["name"], &pin()["metadata"]["pinfold.follow"]), (&json!("site"), &json!(name)));
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_pin_that_was_updated_several_times_does_not_follow_its_name_again() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
+    let [second, third] = ["second", "third"].map(|file| partly_arrived(board, file));
+    follow(board, &first);
+    for versions in [&first, &second, &third, &last].windows(2) {
+        update(board, versions[0], versions[1]);
+    }
+    becomes(true, || is_released(board, &first));
+    assert_eq!(successor_of(board, &first), None);
+}
+
+#[test]
+fn a_public_request_does_not_keep_a_private_mark_from_the_successor() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [old, new] = ["old", "new"].map(|text| cid_of(1, RAW, text.as_bytes()).to_string());
+    board.runs(&format!("pin add --no-status {old}; private {old}"));
+    let request = json!({ "cid": old, "meta": { "pinfold.public": "true" } }).to_string();
+    assert_eq!(send(board.pinning(), "POST", "/pins", &[], Some(request.as_bytes())).unwrap().status, 202);
+    update(board, &old, &new);
+    assert_eq!(board.json("GET", &format!("/allocations/{new}"))["metadata"]["pinfold.public"], "false");
+}
