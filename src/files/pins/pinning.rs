@@ -6,7 +6,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime::{self, boxed};
-use pinfold_base::types::PUBLIC_KEY;
+use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
 use pinfold_peer::pins::amend::{keep_alive, keep_open};
 use pinfold_peer::pins::options::{KeptOptions, PinOptions};
 use pinfold_peer::pins::update::keep_later_expiry;
@@ -121,7 +121,10 @@ impl Files {
         }
         let make = async {
             Timers(&self.service.local).start_for_pins(&[cid], &options).await?;
-            match self.repin(cid, &options, None).await? {
+            // Only a plain pin can follow a name.
+            let follows = options.metadata.get(FOLLOW_KEY).is_some_and(|name| !name.is_empty());
+            let repinned = if follows { None } else { self.repin(cid, &options, None).await? };
+            match repinned {
                 Some(pin) => Ok(pin),
                 None => self.service.pins.pin(cid, options.clone()).await,
             }
@@ -317,8 +320,17 @@ impl Files {
     fn passed_mark(&self, old: &Pin, request: u64, cid: Cid) -> Result<Option<bool>> {
         if old.cid != cid {
             let is_new = self.service.local.find(&cid)?.is_none();
-            let is_private =
-                has_private_mark(&self.tree, Some(old))? || !self.tree.shows(old, &Viewer::Other)?;
+            // The record does not show a private mark beside the public one of another claim.
+            let shares = ClaimShares::of(&self.tree, old)?;
+            let share = if request == 0 { shares.pin.or(shares.files) } else { shares.requests };
+            let own = old
+                .requests
+                .iter()
+                .find(|known| known.id == request)
+                .and_then(|known| mark_in(&known.metadata));
+            let is_private = own.max(share.and_then(|share| share.public)) == Some(false)
+                || has_private_mark(&self.tree, Some(old))?
+                || !self.tree.shows(old, &Viewer::Other)?;
             return Ok((is_new && is_private).then_some(false));
         }
         Ok(match request {

@@ -117,24 +117,33 @@ impl PinService {
     fn updated_mark(&self, source: &Pin, target: Option<&Pin>) -> Result<Option<bool>> {
         let tree = self.local.tree();
         let shares = ClaimShares::of(&tree, source)?;
-        let is_public = match shares.pin {
-            Some(plain) => plain.public == Some(true),
-            None => has_public_claim(source, &tree)?,
+        let (is_public, is_private) = match shares.pin {
+            Some(plain) => (plain.public == Some(true), plain.public == Some(false)),
+            None => self.marks_without_plain_pin(source, &shares)?,
         };
         // The successor is recursive too, although one block was asked for.
-        let is_deepened = direct_pins::is_deepened(&tree, &source.cid)?;
+        let is_private = is_private || direct_pins::is_deepened(&tree, &source.cid)?;
         // The record does not show a private mark beside the public one of another claim.
-        let is_private = is_deepened
-            || !is_public
-                && [shares.pin, shares.requests, shares.files]
-                    .into_iter()
-                    .flatten()
-                    .any(|share| share.public == Some(false));
         let mark =
             live_mark(&tree, source)?.filter(|mark| is_public || !mark).or(is_private.then_some(false));
         let Some(target) = target.filter(|_| mark.is_some()) else { return Ok(mark) };
         let own = live_mark(&tree, target)?;
         let has_own = own.is_some() || mark == Some(true) && !tree.shows(target, &Viewer::Other)?;
         Ok(if has_own && own != mark { own.filter(|is_public| !is_public) } else { mark })
+    }
+
+    /// Whether the other claims that an update is about are public, and whether they are private.
+    fn marks_without_plain_pin(&self, source: &Pin, shares: &ClaimShares) -> Result<(bool, bool)> {
+        let tree = self.local.tree();
+        // An earlier update has joined the marks of all requests in its claim. Only its target shows which one passed on.
+        let mut passed = Vec::new();
+        for claim in source.replacements().filter(|claim| !claim.is_programs) {
+            if let Some(target) = self.local.find(&claim.successor)? {
+                passed.push(live_mark(&tree, &target)?);
+            }
+        }
+        let is_public = has_public_claim(source, &tree)? && passed.iter().all(|mark| *mark == Some(true));
+        let own = [shares.requests, shares.files].map(|share| share.and_then(|share| share.public));
+        Ok((is_public, !is_public && (passed.contains(&Some(false)) || own.contains(&Some(false)))))
     }
 }

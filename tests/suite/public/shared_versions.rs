@@ -1,6 +1,6 @@
 //! Followed names and requests that wait for the same missing version do not change what the other keeps.
 
-use super::ended_marks::public_board;
+use super::ended_marks::{mark, public_board};
 use super::unchecked_pins::{private_folder, upload};
 use super::upper_pins::add_admins;
 use crate::access::linking::folder_with;
@@ -51,6 +51,10 @@ fn successor_of(board: &Peer, cid: &str) -> Option<String> {
     Some(status["metadata"]["pinfold.replaced-by"].as_str().unwrap_or_default().to_owned())
 }
 
+fn missing(text: &str) -> String {
+    cid_of(1, RAW, text.as_bytes()).to_string()
+}
+
 fn update(board: &Peer, old: &str, new: &str) {
     let call = format!("POST /api/v0/pin/update?arg={old}&arg={new}");
     assert_eq!(Login::default().status(board.proxy(), &call), 200);
@@ -70,7 +74,7 @@ fn replaced_by_a_part(board: &Peer) -> [String; 3] {
     let part = partly_arrived(board, "late");
     board.does(&["pin", "add", "--wait", &old]);
     update(board, &old, &part);
-    [old, part, cid_of(1, RAW, b"dead").to_string()]
+    [old, part, missing("dead")]
 }
 
 /// Publishes a version, and waits until it has a pin of its own.
@@ -85,11 +89,11 @@ fn a_version_waits_for_its_own_successor_when_another_request_leaves_that() {
     let cluster = opened();
     let board = &cluster.peers[0];
     let [ann, tim] = add_admins(board);
-    let (_, missing) = private_folder(board);
+    let (_, shared) = private_folder(board);
     let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
-    request_in_turn(&tim, board, &[&first, &missing]);
-    request_in_turn(&ann, board, &[&missing, &last]);
-    becomes(true, || is_released(board, &missing));
+    request_in_turn(&tim, board, &[&first, &shared]);
+    request_in_turn(&ann, board, &[&shared, &last]);
+    becomes(true, || is_released(board, &shared));
     board.wait_rounds("replaced-pins", 3);
     assert!(!is_released(board, &first));
 }
@@ -101,7 +105,7 @@ fn a_followed_pin_does_not_wait_for_a_dead_version_that_only_a_request_wants() {
     let board = &cluster.peers[0];
     let [first, other, last] =
         ["first", "other", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
-    let dead = cid_of(1, RAW, b"dead").to_string();
+    let dead = missing("dead");
     follow(board, &first);
     move_to(board, &dead);
     request_in_turn(&Login::default(), board, &[&other, &dead]);
@@ -117,7 +121,7 @@ fn a_version_that_a_name_returns_to_goes_when_the_name_moves_on() {
     let (cluster, _stranger) = public_board("--marked");
     let board = &cluster.peers[0];
     let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
-    let dead = cid_of(1, RAW, b"dead").to_string();
+    let dead = missing("dead");
     follow(board, &first);
     move_to(board, &dead);
     becomes(Some(dead.clone()), || successor_of(board, &first));
@@ -172,7 +176,7 @@ fn the_earlier_version_of_a_name_does_not_take_the_mark_of_all_requests() {
     let (cluster, _stranger) = public_board("--marked");
     let board = &cluster.peers[0];
     let first = board.add_bytes("first", "first", &["--no-pin"]);
-    let dead = cid_of(1, RAW, b"dead").to_string();
+    let dead = missing("dead");
     request_in_turn(&Login::default(), board, &[&first]);
     board.does(&["public", &first]);
     assert_eq!(Login::default().status(board.proxy(), "POST /api/v0/key/gen?arg=site"), 200);
@@ -183,7 +187,7 @@ fn the_earlier_version_of_a_name_does_not_take_the_mark_of_all_requests() {
     board.does(&["pin", "rm", "--no-status", &dead]);
     becomes(true, || is_released(board, &first));
     move_to(board, &last);
-    assert_eq!(board.json("GET", &format!("/allocations/{last}"))["metadata"]["pinfold.public"], json!(null));
+    assert_eq!(mark(board, &last), json!(null));
 }
 
 fn assert_waits_after_unpin(board: &Peer, [old, arriving, dead]: [String; 3]) {
@@ -199,7 +203,7 @@ fn an_updated_pin_goes_on_waiting_when_its_name_is_followed_again() {
     let (cluster, _stranger) = public_board("--marked");
     let board = &cluster.peers[0];
     let [first, last] = ["first", "last"].map(|name| board.add_bytes(name, name, &["--no-pin"]));
-    let dead = cid_of(1, RAW, b"dead").to_string();
+    let dead = missing("dead");
     let name = follow(board, &first);
     update(board, &first, &dead);
     board.does(&["pin", "add", "--follow", "--no-status", &name]);
@@ -215,8 +219,7 @@ fn the_earlier_version_of_a_name_takes_nothing_from_a_replaced_request() {
     let (cluster, _stranger) = public_board("--marked");
     let board = &cluster.peers[0];
     let first = board.add_bytes("first", "first", &["--no-pin"]);
-    let [dead, other, another] =
-        ["dead", "other", "another"].map(|text| cid_of(1, RAW, text.as_bytes()).to_string());
+    let [dead, other, another] = ["dead", "other", "another"].map(missing);
     let name = follow(board, &first);
     board.does(&["pin", "add", "--follow", "--name=site", "--no-status", &name]);
     board.does(&["private", &first]);
@@ -260,14 +263,66 @@ fn a_pin_that_was_updated_several_times_does_not_follow_its_name_again() {
     assert_eq!(successor_of(board, &first), None);
 }
 
+fn request_in_public(board: &Peer, cid: &str) {
+    let request = json!({ "cid": cid, "name": "public", "meta": { "pinfold.public": "true" } }).to_string();
+    assert_eq!(
+        send(board.pinning(), "POST", "/pins", &[], Some(request.as_bytes())).expect("an answer").status,
+        202
+    );
+}
+
 #[test]
-fn a_public_request_does_not_keep_a_private_mark_from_the_successor() {
+fn the_successor_of_a_pin_gets_its_mark_and_not_that_of_a_public_request() {
     let cluster = opened();
     let board = &cluster.peers[0];
-    let [old, new] = ["old", "new"].map(|text| cid_of(1, RAW, text.as_bytes()).to_string());
-    board.runs(&format!("pin add --no-status {old}; private {old}"));
-    let request = json!({ "cid": old, "meta": { "pinfold.public": "true" } }).to_string();
-    assert_eq!(send(board.pinning(), "POST", "/pins", &[], Some(request.as_bytes())).unwrap().status, 202);
+    for expected in [json!("false"), json!(null)] {
+        let [old, mistyped, new] =
+            ["old", "mistyped", "new"].map(|text| missing(&format!("{text} {expected}")));
+        board.does(&["pin", "add", "--no-status", &old]);
+        if !expected.is_null() {
+            board.does(&["private", &old]);
+        }
+        request_in_public(board, &old);
+        for target in [mistyped, new] {
+            update(board, &old, &target);
+            assert_eq!(mark(board, &target), expected);
+        }
+    }
+}
+
+#[test]
+fn the_successor_of_a_private_request_is_private_beside_a_public_one() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let [old, new] = ["old", "new"].map(missing);
+    let path = request_in_turn(&Login::default(), board, &[&old]);
+    board.does(&["private", &old]);
+    request_in_public(board, &old);
+    let request = json!({ "cid": new }).to_string();
+    assert_eq!(send(board.pinning(), "POST", &path, &[], Some(request.as_bytes())).unwrap().status, 202);
+    assert_eq!(mark(board, &new), "false");
+}
+
+#[test]
+fn a_plain_pin_does_not_pass_on_a_private_mark_that_was_lifted_before_it() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let (old, new) = (board.put("file", "old"), missing("new"));
+    request_in_turn(&Login::default(), board, &[&old]);
+    board.runs(&format!("private {old}; public {old}; pin add --no-status {old}"));
     update(board, &old, &new);
-    assert_eq!(board.json("GET", &format!("/allocations/{new}"))["metadata"]["pinfold.public"], "false");
+    assert_eq!(mark(board, &new), json!(null));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_name_is_followed_from_a_version_that_was_added() {
+    let (cluster, _stranger) = public_board("--marked");
+    let board = &cluster.peers[0];
+    let (first, last) =
+        (board.add_bytes("first", "first", &[]), board.add_bytes("last", "last", &["--no-pin"]));
+    follow(board, &first);
+    move_to(board, &last);
+    becomes(true, || is_released(board, &first));
+    assert_eq!(board.does(&["ls", "--cid", "first"]), first);
 }
