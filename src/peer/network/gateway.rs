@@ -106,10 +106,16 @@ impl PublicNetwork {
                 .is_some_and(|followed| canonical(followed).is_ok_and(|followed| aliases.contains(&followed)))
         };
         let following = self.following.lock().clone();
+        let mut versions = Vec::new();
         for root in following {
-            let follows =
-                self.local.find(&root)?.is_some_and(|pin| pin.metadata.get(FOLLOW_KEY).is_some_and(is_name));
-            if follows && self.public_blocks(&root).await.is_ok() {
+            versions.extend(
+                self.local.find(&root)?.filter(|pin| pin.metadata.get(FOLLOW_KEY).is_some_and(is_name)),
+            );
+        }
+        // An added entry can have the key too, but never moves with the name.
+        versions.sort_by_key(|pin| !pin.has_own_pin() && pin.formerly_followed().is_none());
+        for root in versions.into_iter().map(|pin| pin.cid) {
+            if self.public_blocks(&root).await.is_ok() {
                 return Ok(ResolvedPath::stored(
                     root,
                     ContentPath { root: ContentRoot::Ipfs(root), names: Vec::new() },

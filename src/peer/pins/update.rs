@@ -12,7 +12,7 @@ use pinfold_base::runtime::boxed;
 use pinfold_base::types::{PinType, FOLLOW_KEY, SUCCEEDS_KEY};
 use pinfold_state::tree::publicity::has_public_claim;
 use pinfold_state::tree::{computed_folders, direct_pins, live_mark, Lookup as _, Tree, Viewer, ROOT};
-use pinfold_state::{version, ClaimShares, Pin};
+use pinfold_state::{mark_in, version, ClaimShares, Pin};
 
 /// Whether `pin` was made from the plain pin of `source`, so that a repeated update must spare its added entries and
 /// its upper pin.
@@ -33,6 +33,21 @@ fn latest_expiry(source: &Pin, tree: &Tree) -> Result<Timestamp> {
         })?;
     }
     Ok(latest.unwrap_or(Timestamp::ZERO))
+}
+
+/// The mark that `pinfold public` or `private` has left on the requests and files, public before private.
+fn shared_mark(shares: &ClaimShares) -> Option<bool> {
+    [shares.requests, shares.files].into_iter().filter_map(|share| share?.public).max()
+}
+
+/// The mark of the added entries that are in the tree, public before private.
+fn added_mark(tree: &Tree, pin: &Pin) -> Result<Option<bool>> {
+    let mut mark = None;
+    tree.any_added(&pin.cid, |path, added| {
+        mark = mark.max(mark_in(&added.metadata).filter(|_| path.area() == ROOT));
+        Ok(mark == Some(true))
+    })?;
+    Ok(mark)
 }
 
 /// An update does not shorten the life of a claim that its target has already, unless it names an expiry.
@@ -117,8 +132,10 @@ impl PinService {
     fn updated_mark(&self, source: &Pin, target: Option<&Pin>) -> Result<Option<bool>> {
         let tree = self.local.tree();
         let shares = ClaimShares::of(&tree, source)?;
-        let (is_public, is_private) = match shares.pin {
-            Some(plain) => (plain.public == Some(true), plain.public == Some(false)),
+        let (is_public, is_private) = match shares.pin.map(|plain| plain.public) {
+            Some(Some(is_public)) => (is_public, !is_public),
+            // A plain pin without a mark shows that of the other claims.
+            Some(None) => (false, shared_mark(&shares).max(added_mark(&tree, source)?) == Some(false)),
             None => self.marks_without_plain_pin(source, &shares)?,
         };
         // The successor is recursive too, although one block was asked for.
@@ -142,8 +159,13 @@ impl PinService {
                 passed.push(live_mark(&tree, &target)?);
             }
         }
-        let is_public = has_public_claim(source, &tree)? && passed.iter().all(|mark| *mark == Some(true));
+        let is_added_in_private =
+            added_mark(&tree, source)? == Some(false) && shared_mark(shares) != Some(true);
+        let is_public = has_public_claim(source, &tree)?
+            && !is_added_in_private
+            && passed.iter().all(|mark| *mark == Some(true));
         let own = [shares.requests, shares.files].map(|share| share.and_then(|share| share.public));
-        Ok((is_public, !is_public && (passed.contains(&Some(false)) || own.contains(&Some(false)))))
+        let is_private = is_added_in_private || passed.contains(&Some(false)) || own.contains(&Some(false));
+        Ok((is_public, is_private && !is_public))
     }
 }

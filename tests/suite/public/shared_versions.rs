@@ -304,6 +304,20 @@ fn the_successor_of_a_private_request_is_private_beside_a_public_one() {
 }
 
 #[test]
+fn the_private_mark_of_a_file_or_an_added_entry_passes_on_beside_a_public_request() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    let (file, added) = (board.put("file", "a file"), board.add_bytes("added", "an added file", &[]));
+    board.runs(&format!("private {file}; private {added}; pin add --no-status {file}"));
+    for old in [file, added] {
+        let new = missing(&old);
+        request_in_public(board, &old);
+        update(board, &old, &new);
+        assert_eq!(mark(board, &new), "false", "{old}");
+    }
+}
+
+#[test]
 fn a_plain_pin_does_not_pass_on_a_private_mark_that_was_lifted_before_it() {
     let cluster = opened();
     let board = &cluster.peers[0];
