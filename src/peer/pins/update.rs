@@ -40,11 +40,11 @@ fn shared_mark(shares: &ClaimShares) -> Option<bool> {
     [shares.requests, shares.files].into_iter().filter_map(|share| share?.public).max()
 }
 
-/// The mark of the added entries that are in the tree, public before private.
+/// The mark of the added entries that are in common folders, public before private.
 fn added_mark(tree: &Tree, pin: &Pin) -> Result<Option<bool>> {
     let mut mark = None;
     tree.any_added(&pin.cid, |path, added| {
-        mark = mark.max(mark_in(&added.metadata).filter(|_| path.area() == ROOT));
+        mark = mark.max(mark_in(&added.metadata).filter(|_| path.area() == ROOT && path.access().is_none()));
         Ok(mark == Some(true))
     })?;
     Ok(mark)

@@ -318,6 +318,18 @@ fn the_private_mark_of_a_file_or_an_added_entry_passes_on_beside_a_public_reques
 }
 
 #[test]
+fn a_private_copy_in_a_restricted_folder_does_not_outweigh_a_public_request() {
+    let cluster = opened();
+    let board = &cluster.peers[0];
+    add_admins(board);
+    let (old, new) = (board.add_bytes("old", "old", &["--no-pin"]), missing("new"));
+    request_in_public(board, &old);
+    board.add_bytes("old", "old", &["--metadata=pinfold.public=false", "--into", "Ann"]);
+    update(board, &old, &new);
+    assert_eq!(mark(board, &new), "true");
+}
+
+#[test]
 fn a_plain_pin_does_not_pass_on_a_private_mark_that_was_lifted_before_it() {
     let cluster = opened();
     let board = &cluster.peers[0];
